@@ -238,6 +238,7 @@ fn describe(
         grpc_tls_port: port(addresses.grpc_tls),
         dns_port: port(addresses.dns.first().copied()),
         dns_addresses: addresses.dns.clone(),
+        kubernetes_zones: config.dns.kubernetes_zones.iter().map(|zone| zone.name.to_ascii()).collect(),
         dns_domain: config.dns.domain.to_string(),
         dev_mode: config.dev,
         remote_scripts: config.checks.scripts == Scripts::FromAnyone,

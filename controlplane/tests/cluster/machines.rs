@@ -319,3 +319,39 @@ async fn machines_find_a_moved_server_at_its_join_address() {
     let _early = dc.join(early.setup.clone()).await;
     let _late = dc.join(dc.machine(3, "m2", &token, json!([]))).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_machine_resolves_kubernetes_services_and_the_services_that_it_may_call() {
+    let dc = Datacenter::start().await;
+    let mut setup = dc.machine(2, "m1", &dc.token("m1 --service web").await, json!([]));
+    let port = free_port().to_string();
+    setup.more.push(r#"--hcl=kubernetes_domains { k8s = "cluster.local" }"#.to_owned());
+    setup.more.push(format!("--dns-port={port}"));
+    let agent = dc.join(setup).await;
+    let resolve = |name: &str| {
+        let server = format!("@{}", agent.setup.address);
+        let output = Command::new("dig").args(["+short", "-p", &port, &server, name]).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+
+    for (path, body) in [
+        ("config", json!({"Kind": "service-resolver", "Name": "api", "Namespace": "shop"})),
+        ("config", json!({"Kind": "service-resolver", "Name": "k8s_dc1_shop_front"})),
+        ("internal/service-virtual-ip", json!({"Service": "k8s_dc1_shop_front", "ManualVIPs": ["10.96.0.7"]})),
+    ] {
+        let path = format!("/v1/{path}?token={}", dc.management);
+        let reply = dc.cluster.servers[0].try_send("PUT", &path, &body.to_string()).await.unwrap();
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    }
+    assert_eq!(resolve("Front.shop.svc.cluster.local"), "10.96.0.7\n");
+    assert_eq!(resolve("front.other.svc.cluster.local"), "");
+
+    let names = ["api.virtual.shop.ns.consul", "api.shop.svc.cluster.local"];
+    dc.weft("intention create db shop/api").await.unwrap();
+    assert_eq!(names.map(resolve), ["", ""]);
+
+    dc.weft("intention create web shop/api").await.unwrap();
+    for name in names {
+        assert!(resolve(name).starts_with("240.0.0."), "{name}");
+    }
+}

@@ -54,7 +54,7 @@ pub(crate) fn xds(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     let machine = MachineAddresses {
         addresses: addresses(&current_node(call, view)),
         dns: agent.dns_addresses.first().copied(),
-        dns_domains: call.host.mesh.scope().dns_domains.clone(),
+        dns_domains: call.host.mesh.scope().dns_domains.iter().chain(&agent.kubernetes_zones).cloned().collect(),
     };
     Ok(Answer::json(XdsAnswer { config, machine, xds: xds_ports(agent), ..XdsAnswer::default() }))
 }

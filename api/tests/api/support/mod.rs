@@ -215,6 +215,7 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         grpc_port: 28505,
         grpc_tls_port: 0,
         dns_port: 28504,
+        kubernetes_zones: Vec::new(),
         dns_addresses: vec!["127.0.0.1:28504".parse().unwrap()],
         dns_domain: "consul.".to_owned(),
         remote_scripts: false,

@@ -10,6 +10,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
 use weft_model::Datacenter;
+use weft_model::intention::DefaultPolicy;
 use weft_model::prepared_query::ServiceQuery;
 use weft_state::{FailoverResult, State, StateView};
 
@@ -36,6 +37,7 @@ pub struct Handler {
     settings: Arc<ArcSwap<Settings>>,
     metrics: Option<Arc<dyn Metrics>>,
     datacenters: Option<Arc<dyn OtherDatacenters>>,
+    default_policy: DefaultPolicy,
 }
 
 /// Records the response times for names in weft's domain and for reverse lookups.
@@ -135,7 +137,13 @@ impl Handler {
     }
 
     fn with(backend: Backend, settings: Settings) -> Self {
-        Self { backend, settings: Arc::new(ArcSwap::from_pointee(settings)), metrics: None, datacenters: None }
+        Self {
+            backend,
+            settings: Arc::new(ArcSwap::from_pointee(settings)),
+            metrics: None,
+            datacenters: None,
+            default_policy: DefaultPolicy::Deny,
+        }
     }
 
     /// Lets other datacenters answer their own names, and the failover of prepared queries.
@@ -150,6 +158,12 @@ impl Handler {
         Self { metrics: Some(metrics), ..self }
     }
 
+    /// Sets the agent's policy for calls without an intention, by which machines resolve the services that they may call.
+    #[must_use]
+    pub fn with_default_policy(self, default_policy: DefaultPolicy) -> Self {
+        Self { default_policy, ..self }
+    }
+
     /// Replaces the DNS settings of this handler and all its clones. The domains, the datacenter and the node name
     /// stay.
     pub fn configure(&self, settings: Settings) {
@@ -158,7 +172,8 @@ impl Handler {
         let alt_domain = known.alt_domain.clone();
         let datacenter = known.datacenter.clone();
         let node = known.node.clone();
-        self.settings.store(Arc::new(Settings { domain, alt_domain, datacenter, node, ..settings }));
+        let kubernetes_zones = known.kubernetes_zones.clone();
+        self.settings.store(Arc::new(Settings { domain, alt_domain, kubernetes_zones, datacenter, node, ..settings }));
     }
 
     /// A copy of the DNS handler that uses other read permissions.
@@ -443,6 +458,7 @@ impl Handler {
             readable: Readable(context.authorizer.as_deref()),
             client: subnet(request).map(ClientSubnet::addr).or(from),
             aliases: ALIASES_MAX,
+            default_policy: self.default_policy,
             failover,
         };
         let reply = question.answer(&parse_name(&query.name, &context.settings));
@@ -451,7 +467,11 @@ impl Handler {
         message.metadata.authoritative = true;
         // A negative answer has an SOA record, which contains the TTL for caching it (RFC 2308).
         if reply.answers.is_empty() {
-            message.authorities.push(record::soa(&context.settings, context.serial));
+            let mut soa = record::soa(&context.settings, context.serial);
+            if let Some(zone) = context.settings.kubernetes_zone_of(&query.name) {
+                soa.name = zone.name.clone();
+            }
+            message.authorities.push(soa);
         }
         message.authorities.extend(reply.authorities);
         message.answers = reply.answers;

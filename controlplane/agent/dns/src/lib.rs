@@ -29,6 +29,6 @@ pub use handle::{Handler, Metrics};
 pub use hickory_proto::rr::Name;
 pub use relay::Relay;
 pub use serve::{Sockets, serve};
-pub use settings::{Order, Settings, Soa, Staleness, Ttls};
+pub use settings::{KubernetesZone, Order, Settings, Soa, Staleness, Ttls};
 pub use source::{AccessControl, Freshness, Source};
 pub use truncate::Transport;

@@ -6,7 +6,7 @@ use hickory_proto::rr::Name;
 use weft_model::names::namespace;
 use weft_model::replication::Origin;
 
-use crate::settings::Settings;
+use crate::settings::{KubernetesZone, Settings};
 
 /// A parsed DNS name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub(crate) enum ParsedName {
     /// `NAME.virtual.PLACE`: the virtual IP that a service of another cluster has here, with the clusters that `PLACE` can
     /// stand for.
     ImportedVirtual(String, Vec<Origin>),
+    /// `NAME.NAMESPACE.svc.cluster.local`: a Service of Kubernetes.
+    Kubernetes { cluster: String, namespace: String, name: String },
     /// `NAME.ingress`: the ingress gateways that expose a service.
     Ingress(String),
     /// `NAME.node`.
@@ -53,6 +55,10 @@ pub(crate) fn parse_name(name: &Name, settings: &Settings) -> ParsedName {
 
 /// Parses a DNS name as the servers of `datacenter` do.
 pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) -> ParsedName {
+    if let Some(zone) = settings.kubernetes_zone_of(name) {
+        return parse_kubernetes(name, zone);
+    }
+
     let domains = std::iter::once(&settings.domain).chain(&settings.alt_domain);
     let Some(domain) = domains.into_iter().find(|domain| domain.zone_of(name)) else {
         return reverse(name).map_or(ParsedName::OutsideDomain, ParsedName::Reverse);
@@ -64,6 +70,24 @@ pub(crate) fn parse_name_in(name: &Name, settings: &Settings, datacenter: &str) 
         return ParsedName::Apex;
     }
     parse_with_namespace(normalize_suffix(labels, settings.prefer_namespace), datacenter)
+}
+
+fn parse_kubernetes(name: &Name, zone: &KubernetesZone) -> ParsedName {
+    let depth = name.iter().count() - zone.name.iter().count();
+    let labels: Vec<_> =
+        name.iter().take(depth).map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()).collect();
+
+    // With an underscore or a slash, the labels could spell the name of another entry.
+    if labels.iter().any(|label| label.contains(['_', '/'])) {
+        return ParsedName::Unknown;
+    }
+    match &labels[..] {
+        [] | [_] => ParsedName::EmptyNonTerminal,
+        [name, namespace] => {
+            ParsedName::Kubernetes { cluster: zone.cluster.clone(), namespace: namespace.clone(), name: name.clone() }
+        }
+        _ => ParsedName::Unknown,
+    }
 }
 
 /// The labels that say what the label before them names.
@@ -148,6 +172,7 @@ impl ParsedName {
             Self::Node(_) | Self::Query(_) => Self::Unknown,
             Self::Apex
             | Self::EmptyNonTerminal
+            | Self::Kubernetes { .. }
             | Self::Address(_)
             | Self::Reverse(_)
             | Self::Unknown

@@ -19,6 +19,9 @@ pub struct Settings {
     /// A second domain whose names weft answers.
     #[serde(serialize_with = "write_other_name", deserialize_with = "read_other_name")]
     pub alt_domain: Option<Name>,
+    /// The Kubernetes clusters whose Services have their usual names.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub kubernetes_zones: Vec<KubernetesZone>,
     pub datacenter: String,
     /// The name of the agent's own node.
     pub node: NodeName,
@@ -54,6 +57,15 @@ pub struct Settings {
     pub recursor_order: Order,
 }
 
+/// The zone with the Services of a Kubernetes cluster, such as `svc.cluster.local.`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KubernetesZone {
+    /// The chart's `global.clusterName`.
+    pub cluster: String,
+    #[serde(serialize_with = "write_name", deserialize_with = "read_name")]
+    pub name: Name,
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self::new(Name::root(), String::new())
@@ -61,12 +73,17 @@ impl Default for Settings {
 }
 
 impl Settings {
+    pub(crate) fn kubernetes_zone_of(&self, name: &Name) -> Option<&KubernetesZone> {
+        self.kubernetes_zones.iter().find(|zone| zone.name.zone_of(name))
+    }
+
     /// Consul's default DNS settings.
     #[must_use]
     pub fn new(domain: Name, datacenter: String) -> Self {
         Self {
             domain,
             alt_domain: None,
+            kubernetes_zones: Vec::new(),
             datacenter,
             node: NodeName::default(),
             staleness: Staleness::default(),

@@ -56,6 +56,12 @@ impl Readable<'_> {
         self.may(NamedResource::Service, name)
     }
 
+    /// Whether the token could run the proxy of a service.
+    pub(crate) fn has_identity(self, service: &str) -> bool {
+        let write = Permission::Named(NamedResource::Service, service.to_owned(), AccessLevel::Write);
+        self.0.is_none_or(|authorizer| authorizer.allows(&write))
+    }
+
     /// Whether the answer may contain what was imported from cluster peers.
     pub(crate) fn imported(self) -> bool {
         self.0.is_none_or(Authorizer::reads_imported)

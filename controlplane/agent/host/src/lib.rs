@@ -150,6 +150,8 @@ pub struct AgentInfo {
     pub dns_port: u16,
     /// The addresses of the DNS server, over UDP and TCP.
     pub dns_addresses: Vec<SocketAddr>,
+    /// The DNS zones of Kubernetes Services that the agent answers, such as `svc.cluster.local.`.
+    pub kubernetes_zones: Vec<String>,
     /// The domain of the names that the agent's DNS server answers itself.
     pub dns_domain: String,
     pub dev_mode: bool,

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 use serde_json::Value;
-use weft_dns::{Name, Order, Settings, Soa, Staleness, Ttls};
+use weft_dns::{KubernetesZone, Name, Order, Settings, Soa, Staleness, Ttls};
 use weft_model::{Datacenter, Faults, NodeName};
 
 use super::{read, sockaddr};
@@ -20,6 +20,8 @@ const DNS_PORT: u16 = 53;
 pub(super) struct DnsDraft {
     pub(super) domain: Option<Name>,
     pub(super) alt_domain: Option<Name>,
+    /// The zone of the Services of each Kubernetes cluster.
+    pub(super) kubernetes_zones: BTreeMap<String, Name>,
     pub(super) recursors: Vec<SocketAddr>,
     pub(super) allow_stale: Option<bool>,
     pub(super) max_stale: Option<Duration>,
@@ -44,6 +46,14 @@ pub(super) fn settings(draft: DnsDraft, datacenter: &Datacenter, node: &NodeName
         faults.say(format!("alt_domain: {domain} is already the value of domain: set another one"));
     }
 
+    let mut kubernetes_zones = Vec::<KubernetesZone>::new();
+    for (cluster, name) in draft.kubernetes_zones {
+        if let Some(other) = kubernetes_zones.iter().find(|other| other.name == name) {
+            faults.say(format!("kubernetes_domains: {} and {cluster} have the same domain: change one", other.cluster));
+        }
+        kubernetes_zones.push(KubernetesZone { cluster, name });
+    }
+
     let default = Settings::new(domain, datacenter.as_str().to_owned());
     let staleness = match (draft.allow_stale, draft.max_stale) {
         (Some(false), _) => Staleness::Refused,
@@ -53,6 +63,7 @@ pub(super) fn settings(draft: DnsDraft, datacenter: &Datacenter, node: &NodeName
 
     Settings {
         alt_domain: draft.alt_domain,
+        kubernetes_zones,
         node: node.clone(),
         staleness,
         only_passing: draft.only_passing.unwrap_or(default.only_passing),
@@ -78,6 +89,24 @@ pub(super) fn name(value: &Value) -> Result<Name, String> {
     let mut name = Name::from_ascii(written.to_ascii_lowercase()).map_err(|error| format!("{written:?}: {error}"))?;
     name.set_fqdn(true);
     if name.is_root() { Err(format!("{written:?} is the DNS root: set a domain like \"consul\"")) } else { Ok(name) }
+}
+
+/// Reads `kubernetes_domains`, and returns the zone of each cluster's Services.
+pub(super) fn kubernetes_zones(value: &Value) -> Result<BTreeMap<String, Name>, String> {
+    let mut zones = BTreeMap::new();
+    for (cluster, domain) in read::map(value)? {
+        let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        if cluster.is_empty() || !cluster.bytes().all(is_plain) {
+            return Err(format!(
+                "{cluster:?}: expected the chart's global.clusterName, as in {{ k8s = \"cluster.local\" }}"
+            ));
+        }
+
+        let domain = name(&domain).map_err(|reason| format!("{cluster}: {reason}"))?;
+        let zone = domain.prepend_label("svc").map_err(|error| format!("{cluster}: {error}"))?;
+        zones.insert(cluster, zone);
+    }
+    Ok(zones)
 }
 
 /// Reads a DNS TTL in whole seconds, as DNS uses them.

@@ -180,6 +180,9 @@ const KEYS: &[(&str, Read)] = &[
     ("join_jwt_file", |draft, value| file(&mut draft.join_jwt_file, value)),
     ("join_token_file", |draft, value| token_file(&mut draft.join_token_file, value)),
     ("key_file", |draft, value| file(&mut draft.tls.key, value)),
+    ("kubernetes_domains", |draft, value| {
+        dns::kubernetes_zones(value).map(|zones| draft.dns.kubernetes_zones.extend(zones))
+    }),
     ("leave_on_terminate", |draft, value| set(&mut draft.leave_on_terminate, read::boolean(value))),
     ("limits.http_max_conns_per_client", |draft, value| {
         set(&mut draft.http_connections_per_client, read::limit(value))

@@ -80,6 +80,7 @@ impl Components {
         let datacenters = datacenters(config, cluster, &acl, &mesh, rollouts.clone());
         let peerings = Peerings::new(config, &datacenters, Arc::clone(&mesh));
         let dns_handler = dns::handler(config.dns.clone(), Arc::clone(&store), Arc::clone(&raft), acl.clone())
+            .with_default_policy(config.default_policy)
             .with_datacenters(Arc::new(datacenters.clone()));
         let (common, runner) = Common::new(config, &node, &store, &acl, dns_handler, listeners, log);
 

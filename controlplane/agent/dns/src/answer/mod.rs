@@ -5,6 +5,7 @@ mod alias;
 mod apex;
 mod ingress;
 mod instances;
+mod kubernetes;
 mod node;
 mod peer;
 mod query;
@@ -15,6 +16,7 @@ use std::net::IpAddr;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, Record, RecordType};
 use weft_model::Topic;
+use weft_model::intention::DefaultPolicy;
 use weft_model::prepared_query::ServiceQuery;
 use weft_state::{FailoverResult, StateView};
 
@@ -64,6 +66,7 @@ pub(crate) struct Question<'a> {
     pub(crate) serial: u32,
     pub(crate) view: &'a StateView<'a>,
     pub(crate) readable: Readable<'a>,
+    pub(crate) default_policy: DefaultPolicy,
     /// The client's address: from the EDNS client subnet of the request (RFC 7871), or the source address.
     pub(crate) client: Option<IpAddr>,
     /// How many more CNAME records within weft's domain the answer may follow.
@@ -83,6 +86,7 @@ impl<'a> Question<'a> {
             ParsedName::Connect(name) => self.connect(name),
             ParsedName::Virtual(name) => self.virtual_address(name),
             ParsedName::ImportedVirtual(name, origins) => self.imported_virtual_address(name, origins),
+            ParsedName::Kubernetes { cluster, namespace, name } => self.kubernetes_service(cluster, namespace, name),
             ParsedName::Ingress(name) => self.ingress(name),
             ParsedName::Node(name) => self.node(name),
             ParsedName::Query(name) => self.query(name),

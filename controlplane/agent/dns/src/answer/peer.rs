@@ -42,6 +42,7 @@ impl Question<'_> {
             ParsedName::Apex
             | ParsedName::Connect(_)
             | ParsedName::ImportedVirtual(..)
+            | ParsedName::Kubernetes { .. }
             | ParsedName::Ingress(_)
             | ParsedName::Query(_)
             | ParsedName::Address(_)

@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use weft_mesh::authz::may_call;
 use weft_model::ServiceName;
 use weft_model::replication::Origin;
 
@@ -14,7 +15,7 @@ impl Question<'_> {
         let spellings = as_asked.chain(self.view.service_spellings(name)).chain(self.view.virtual_spellings(name));
         for service in spellings {
             if let Some(address) = self.view.virtual_ip(&service)
-                && self.readable.service(service.as_str())
+                && self.may_resolve(&service)
             {
                 return self.with_virtual_ip(Some(address));
             }
@@ -32,7 +33,7 @@ impl Question<'_> {
 
         let is_readable = |service: &ServiceName| match origin {
             Origin::Peer(_) => self.readable.imported(),
-            Origin::Datacenter(_) => self.readable.service(service.as_str()),
+            Origin::Datacenter(_) => self.may_resolve(service),
         };
         let spellings =
             self.view.imported_ips(origin).filter(|(service, _)| service.as_str().eq_ignore_ascii_case(name));
@@ -41,6 +42,20 @@ impl Question<'_> {
         let readable = spellings.filter(|(service, _)| is_readable(service));
         let best_match = readable.max_by_key(|(service, _)| **service == name);
         self.with_virtual_ip(best_match.map(|(_, address)| address))
+    }
+
+    /// Whether the token may read a service, or belongs to a machine whose proxies get its virtual IP anyway, because they
+    /// may call it.
+    fn may_resolve(&self, service: &ServiceName) -> bool {
+        if self.readable.service(service.as_str()) {
+            return true;
+        }
+        let Some(machine) = self.view.machines().get(&self.settings.node) else { return false };
+
+        // The node's name is only the agent's claim, so the token has to prove each identity.
+        let mut callers = machine.services.keys().filter(|caller| self.readable.has_identity(caller));
+        let default = self.view.default_policy().unwrap_or(self.default_policy);
+        callers.any(|caller| may_call(self.view, default, &ServiceName::from(caller.as_str()), service))
     }
 
     fn with_virtual_ip(&self, found: Option<Ipv4Addr>) -> Reply {
