@@ -94,6 +94,9 @@ fn a_service_without_pods_fails_over() {
         "kind": "ServiceResolver", "metadata": {"namespace": "shop", "name": "old"},
         "spec": {"failover": {"*": {"service": "api"}}},
     });
-    let objects = [service("shop", "old", &json!({"app": "old"})), api("shop", 1, "v1", &[8080]), resolver];
-    assert_eq!(planned(&objects).endpoints("old", 80), "10.1.0.1:20000");
+    // It does not matter whether some pod has the Service's target port.
+    for port in [8080, 9090] {
+        let objects = [service("shop", "old", &json!({"app": "old"})), api("shop", 1, "v1", &[port]), resolver.clone()];
+        assert_eq!(planned(&objects).endpoints("old", 80), "10.1.0.1:20000");
+    }
 }

@@ -59,6 +59,7 @@ impl Destinations<'_> {
                     || self.routed.contains_key(&(service.key(), port.number))
                     || !self.members(service, port.number).is_empty()
                     || self.could_select_sidecars(service, port)
+                    || self.is_configured_without_pods(entries, service, port.number)
             })
     }
 
@@ -75,6 +76,13 @@ impl Destinations<'_> {
             Some(PortRef::Name(name)) => pod_ports.any(|port| port.name == *name),
             None => false,
         }
+    }
+
+    /// Whether a Service has no pods, but a resource describes the service of its name, which may run on machines.
+    fn is_configured_without_pods(&self, entries: &Entries<'_>, service: &Service, port: u16) -> bool {
+        let Some(backend) = self.without_pods(service, port) else { return false };
+        let kinds = [Kind::ServiceDefaults, Kind::ServiceResolver];
+        kinds.into_iter().any(|kind| entries.wanted.contains_key(&(kind, backend.service.clone())))
     }
 
     fn has_resolver(&self, entries: &Entries<'_>, service: &Service) -> bool {
