@@ -24,6 +24,7 @@ impl Display for Command {
             Self::AddTable(table) => table.fmt(f),
             Self::DeleteTable(table) => writeln!(f, "delete table {table}"),
             Self::FlushTable(table) => writeln!(f, "flush table {table}"),
+            Self::ListTable(table) => writeln!(f, "list table {table}"),
             Self::InsertRule { table, chain, rule } => writeln!(f, "insert rule {table} {chain} {rule}"),
         }
     }

@@ -15,6 +15,7 @@ pub(crate) enum Command {
     AddTable(Table),
     DeleteTable(TableId),
     FlushTable(TableId),
+    ListTable(TableId),
     InsertRule {
         table: TableId,
         chain: Name,
@@ -41,6 +42,18 @@ impl Script {
     pub fn replace_table(&mut self, table: Table) {
         self.remove_table(table.id);
         self.add_table(table);
+    }
+
+    /// Replaces a table without reading those of other programs, as long as no command is added to the script.
+    ///
+    /// `nft` 1.0.6 crashes when it reads a set that 1.1.2 or later has written. It reads the sets of all tables, unless the
+    /// last command lists a single one.
+    pub fn replacing_only(table: Table) -> Self {
+        let id = table.id;
+        let mut script = Self::default();
+        script.replace_table(table);
+        script.0.push(Command::ListTable(id));
+        script
     }
 
     /// Deletes the rules of a table, and keeps its chains.

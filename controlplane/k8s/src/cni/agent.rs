@@ -87,6 +87,9 @@ impl Agent {
         // An agent that was killed has left the files of its version.
         self.uninstall()?;
         let outcome = tokio::select! { outcome = self.serve(kubernetes) => outcome, () = stop => Ok(()) };
+        if let Some(proxies) = &self.proxies {
+            proxies.remove_unused_tables();
+        }
         outcome.and(self.uninstall())
     }
 

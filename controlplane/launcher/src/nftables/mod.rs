@@ -41,6 +41,9 @@ pub fn run(command: &mut Command, input: &str) -> Result<String, Failure> {
     }
 
     let output = child.wait_with_output().context(&program)?;
+    if output.status.code().is_none() {
+        return Err(Failure::new(format!("{program} has ended with {}", output.status)));
+    }
     if !output.status.success() {
         return Err(Failure::new(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim_end())));
     }

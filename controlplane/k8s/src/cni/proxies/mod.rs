@@ -13,6 +13,7 @@ pub(crate) mod rules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -35,6 +36,7 @@ use crate::kubernetes::watch::Watch;
 use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::report::{Reporter, Retries};
 use crate::webhook::node::{self, AgentRequest, Question};
+use directory::PodDirectory;
 use pod::{Pod, PodProxy};
 
 /// The running pods of the node that have asked for a proxy, by UID.
@@ -114,6 +116,29 @@ impl Proxies {
         let encoded = webhooks.webhooks.first().map_or("", |webhook| &webhook.client_config.ca_bundle);
         let bundle = STANDARD.decode(encoded).unwrap_or_default();
         Http::of(&self.controller, Some(&String::from_utf8_lossy(&bundle)), None)
+    }
+
+    /// The addresses at which the kubelet probes the pods with a proxy.
+    fn probed_addresses(&self) -> io::Result<Vec<SocketAddr>> {
+        let mut probed = BTreeSet::new();
+        for entry in fs::read_dir(&self.state_dir)?.flatten() {
+            if let Some(record) = PodDirectory::at(entry.path()).read_record() {
+                probed.extend(record.probed);
+            }
+        }
+        Ok(Vec::from_iter(probed))
+    }
+
+    /// Removes the node's tables if no pod has a proxy. They are empty then, so a failure does no harm.
+    pub(super) fn remove_unused_tables(&self) {
+        if !fs::read_dir(&self.state_dir).is_ok_and(|mut pods| pods.next().is_none()) {
+            return;
+        }
+        for script in rules::removed_from_node() {
+            if let Err(error) = (self.nft)(&script) {
+                tracing::debug!("cannot remove an empty nftables table: {error}");
+            }
+        }
     }
 
     /// Blocks new TCP connections in a pod's new network namespace until its proxy runs.

@@ -341,12 +341,7 @@ impl<'a> PodProxy<'a> {
     async fn write_rules_of_node(&self) -> io::Result<()> {
         let _turn = self.node.writing.lock().await;
 
-        let mut probed = BTreeSet::new();
-        for entry in fs::read_dir(&self.node.settings.state_dir)?.flatten() {
-            if let Some(record) = PodDirectory::at(entry.path()).read_record() {
-                probed.extend(record.probed);
-            }
-        }
+        let probed = self.node.settings.probed_addresses()?;
         let has_probes = !probed.is_empty();
 
         let nft = self.node.settings.nft;
@@ -360,7 +355,7 @@ impl<'a> PodProxy<'a> {
                 let message = format!("pods on a bridge could forge probes: load the module br_netfilter: {why}");
                 return Err(io::Error::other(message));
             }
-            nft(&rules::of_probes(&Vec::from_iter(probed)))
+            nft(&rules::of_probes(&probed))
         };
         spawn_blocking(write).await?
     }

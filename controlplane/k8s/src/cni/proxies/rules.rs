@@ -69,10 +69,8 @@ pub(super) fn removed() -> Script {
 
 /// The node's rules for the probed ports of all its pods: they give probes their source address, and drop forged ones.
 pub(super) fn of_probes(probed: &[SocketAddr]) -> Script {
-    let mut script = Script::default();
-    script.remove_table(PROBES);
     if probed.is_empty() {
-        return script;
+        return Script::replacing_only(Table::new(PROBES, Vec::new()));
     }
 
     let mut probes = Chain::nat("probes", Hook::Postrouting, BEFORE_OTHER_SNAT);
@@ -86,18 +84,22 @@ pub(super) fn of_probes(probed: &[SocketAddr]) -> Script {
         }
     }
 
-    script.add_table(Table::new(PROBES, vec![probes, drop_probe_sources(&[])]));
-    script
+    Script::replacing_only(Table::new(PROBES, vec![probes, drop_probe_sources(&[])]))
 }
 
 /// The node's rules against forged probes between the pods of one bridge.
 pub(super) fn of_bridges(has_probes: bool) -> Script {
-    let mut script = Script::default();
-    script.remove_table(BRIDGES);
-    if has_probes {
-        script.add_table(Table::new(BRIDGES, vec![drop_probe_sources(&[])]));
-    }
-    script
+    let chains = if has_probes { vec![drop_probe_sources(&[])] } else { Vec::new() };
+    Script::replacing_only(Table::new(BRIDGES, chains))
+}
+
+/// Removes the node's tables. Each has its own script, because a kernel may lack the bridge family.
+pub(super) fn removed_from_node() -> [Script; 2] {
+    [PROBES, BRIDGES].map(|table| {
+        let mut script = Script::default();
+        script.remove_table(table);
+        script
+    })
 }
 
 /// A chain that drops the packets which arrive from [`PROBE_SOURCES`], unless they go to the port of an `allowed` socket.
