@@ -4,7 +4,7 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::json;
@@ -16,9 +16,8 @@ struct Node {
 }
 
 impl Node {
-    fn new() -> Self {
-        let node =
-            Self { scratch: Scratch::new(), programs: weft_testkit::program_from("WEFT_OCICNI", "scripts/ocicni.sh") };
+    fn with_programs(programs: PathBuf) -> Self {
+        let node = Self { scratch: Scratch::new(), programs };
         node.sh("mkdir bin net netns cache; mount -t tmpfs none netns");
         // Otherwise the bridge changes its address with its ports, which fails its CHECK.
         node.sh("ip link add cni0 address 02:00:00:00:00:01 type bridge");
@@ -99,7 +98,7 @@ async fn cri_o_deletes_pods_without_the_cni_agent() {
     if !in_own_network() {
         return;
     }
-    let node = Node::new();
+    let node = Node::with_programs(weft_testkit::program_from("WEFT_OCICNI", "scripts/ocicni.sh"));
     let original = node.config();
     let mut agent = node.agent();
     node.until_installed().await;
@@ -144,14 +143,50 @@ async fn cri_o_deletes_pods_without_the_cni_agent() {
     node.add("reinstalled");
     node.ocicni("gc reinstalled");
     assert!(node.has_address("reinstalled") && !node.has_address("lost"));
-    a_damaged_binary_stops_no_pod(&node, &node.path("bin/weft-cni.d/weft"));
+
+    node.sh("cp bin/weft-cni intact; truncate --size 4096 bin/weft-cni");
+    let is_repaired = async || fs::read(node.path("bin/weft-cni")).unwrap() == fs::read(node.path("intact")).unwrap();
+    until("the agent repairs the plugin", 10 * SECOND, is_repaired).await;
+    node.add("damaged");
+    node.delete("damaged");
     stop(agent).await;
     node.delete("reinstalled");
     node.sh("umount --lazy netns");
 }
 
-fn a_damaged_binary_stops_no_pod(node: &Node, binary: &Path) {
-    fs::File::options().write(true).open(binary).unwrap().set_len(4096).unwrap();
-    node.add("damaged");
-    node.delete("damaged");
+#[tokio::test]
+async fn the_cni_agent_installs_only_what_works_and_its_plugin_needs_no_other_file() {
+    if !in_own_network() {
+        return;
+    }
+    let node = Node::with_programs(PathBuf::from("/unused"));
+    let original = node.config();
+    let is_refused = async |reason: &str| {
+        let mut agent = node.agent();
+        assert!(!agent.exit().await.success());
+        assert!(agent.log().lines().last().unwrap().contains(reason), "{}", agent.log());
+        assert_eq!(node.config(), original);
+        assert_eq!(node.sh("ls bin"), "bridge\nhost-local\n");
+    };
+
+    node.sh("mount --bind -o noexec bin bin");
+    is_refused("the plugin does not run").await;
+    node.sh("umount bin; mount --bind /bin/false \"$(command -v nft)\"");
+    is_refused("the nftables rules do not work").await;
+    node.sh("umount \"$(command -v nft)\"");
+
+    let agent = node.agent();
+    node.until_installed().await;
+    assert_eq!(node.sh("bin/weft-cni --ping; nft list ruleset"), "");
+    node.sh("rm bin/weft-cni");
+    until("the plugin is back", 10 * SECOND, async || node.path("bin/weft-cni").exists()).await;
+    stop(agent).await;
+
+    // This root directory has no shell, no library and no agent.
+    let add =
+        r#"echo '{"prevResult":{"cniVersion":"1.0.0"}}' | CNI_COMMAND=ADD CNI_ARGS=K8S_POD_UID=a chroot bin /weft-cni"#;
+    assert_eq!(node.sh(add), "{\"cniVersion\":\"1.0.0\"}\n");
+    let refusal = node.sh(&format!("mkdir bin/weft-cni.pods; touch bin/weft-cni.pods/a; ! {add}"));
+    assert!(refusal.contains("\"code\":11"), "{refusal}");
+    node.sh("umount --lazy netns");
 }

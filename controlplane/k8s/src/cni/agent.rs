@@ -1,10 +1,10 @@
 //! The process of the DaemonSet: it keeps the plugin installed while it runs, and writes the rules of the node's pods.
 
 use std::convert::Infallible;
-use std::fs::{self, File};
+use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{sleep, timeout};
 
-use super::plugin::{NewPod, TIMEOUT};
-use super::{Proxies, SOCKET, WAIT_COMMAND, wait};
+use super::plugin::{SOCKET, TIMEOUT, argument};
+use super::{Proxies, WAIT_COMMAND, trial, wait};
 use crate::kubernetes::api::PodObject;
 use crate::kubernetes::resource::POD;
 use crate::kubernetes::watch::{Table, Watch};
@@ -79,10 +79,10 @@ impl Pod {
 }
 
 impl Agent {
-    /// Runs until `stop` completes, and then removes the plugin from the network configuration, and its binary from the node.
+    /// Runs until `stop` completes, and then removes the plugin from the network configuration.
     ///
     /// # Errors
-    /// The directories of the node cannot be written.
+    /// The directories of the node cannot be written, or the plugin or the rules do not work there.
     pub async fn run(&self, kubernetes: Kubernetes, stop: impl Future<Output = ()>) -> io::Result<()> {
         // An agent that was killed has left the files of its version.
         self.uninstall()?;
@@ -102,7 +102,9 @@ impl Agent {
 
     /// Installs the plugin's files, and then runs the agent's loops until one of them ends.
     async fn serve(&self, kubernetes: Kubernetes) -> io::Result<()> {
-        self.copy_files()?;
+        trial::try_rules(self).map_err(|error| trial::failure("the nftables rules do not work", &error))?;
+        self.install_program()?;
+        DirBuilder::new().mode(0o700).create(self.own_dir())?;
         let listener = UnixListener::bind(self.own_dir().join(SOCKET))?;
 
         let (sender, pods) = watch::channel(Table::new());
@@ -128,7 +130,7 @@ impl Agent {
     async fn keep_in_config(&self) -> Infallible {
         let mut retries = Retries::new(Reporter::default(), "chaining of the plugin");
         loop {
-            match self.add_to_config() {
+            match self.keep_program().and_then(|()| self.add_to_config()) {
                 Ok(()) => retries.succeeded(),
                 Err(error) => retries.failed(error).await,
             }
@@ -141,7 +143,7 @@ impl Agent {
         loop {
             let (mut plugin, _) = listener.accept().await?;
             let Some(new) = read_message(&mut plugin).await else { continue };
-            let Some(uid) = &new.uid else { continue };
+            let uid = &new.uid;
             let Some(netns_name) = new.netns.file_name() else { continue };
             let netns = self.netns_dir.join(netns_name);
 
@@ -153,13 +155,13 @@ impl Agent {
                 match proxies.close(uid, &netns).await {
                     // The plugin may have given up.
                     Ok(()) => drop(plugin.write_all(b"1").await),
-                    Err(error) => tracing::warn!("cannot protect the pod {}/{}: {error}", new.namespace, new.name),
+                    Err(error) => tracing::warn!("cannot protect the pod {}: {error}", new.key),
                 }
                 continue;
             }
 
             // A pod with a sidecar gets its rules now, or from `repair` if the watch has not shown it yet.
-            let watched = pods.borrow().get(&Key::new(&new.namespace, &new.name)).and_then(|pod| Option::clone(pod));
+            let watched = pods.borrow().get(&new.key).and_then(|pod| Option::clone(pod));
             if let Some(pod) = watched
                 && pod.uid == *uid
             {
@@ -205,10 +207,20 @@ impl Agent {
     }
 }
 
+/// The message of the plugin. The agent closes the connection when it is done.
+struct NewPod {
+    key: Key,
+    uid: String,
+    netns: PathBuf,
+}
+
 async fn read_message(plugin: &mut UnixStream) -> Option<NewPod> {
-    let mut message = Vec::new();
-    timeout(TIMEOUT, plugin.take(MESSAGE_BYTES_MAX).read_to_end(&mut message)).await.ok()?.ok()?;
-    weft_codec::json::from_slice(&message).ok()
+    let mut message = String::new();
+    timeout(TIMEOUT, plugin.take(MESSAGE_BYTES_MAX).read_to_string(&mut message)).await.ok()?.ok()?;
+
+    let (netns, arguments) = message.split_once('\n')?;
+    let key = Key::new(argument(arguments, "K8S_POD_NAMESPACE")?, argument(arguments, "K8S_POD_NAME")?);
+    Some(NewPod { key, uid: argument(arguments, "K8S_POD_UID")?.to_owned(), netns: netns.into() })
 }
 
 /// Runs `work` on a thread of its own in a network namespace, which must not be that of the node.

@@ -1,20 +1,18 @@
 //! The plugin's files on a node. A runtime that cannot run a plugin can neither create nor delete pods. So the plugin is a
-//! script that needs no other file, and is never removed. All functions block.
+//! static program that needs no other file, and is never removed. All functions block.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-
-use serde_json::json;
 
 use super::network_config::NetworkConfig;
-use super::{Agent, VERSIONS};
+use super::plugin::PROGRAM;
+use super::{Agent, trial};
 
 impl Agent {
-    /// The directory with the binary, its libraries and the agent's socket.
+    /// The directory with the agent's socket.
     pub(super) fn own_dir(&self) -> PathBuf {
         self.bin_dir.join(format!("{}.d", self.name))
     }
@@ -24,31 +22,36 @@ impl Agent {
         self.bin_dir.join(format!("{}.pods", self.name))
     }
 
-    /// Writes the script, and then copies this binary with its loader and its libraries, which the node may lack.
-    pub(super) fn copy_files(&self) -> io::Result<()> {
-        let dir = self.own_dir();
-        let maps = fs::read_to_string("/proc/self/maps")?;
-        let libraries = mapped_libraries(&maps);
-        let command = match libraries.iter().find(|library| library.name.starts_with("ld-")) {
-            Some(loader) => format!("./{} --library-path . ./weft", loader.name),
-            // A statically linked binary has no loader.
-            None => "./weft".to_owned(),
-        };
-
-        replace(&self.bin_dir.join(&self.name), &script(&command), Permissions::from_mode(0o755))?;
-        // After a power failure, no configuration may name a script that is lost.
-        File::open(&self.bin_dir)?.sync_all()?;
-
-        DirBuilder::new().mode(0o700).create(&dir)?;
-        for library in libraries {
-            copy_and_sync(library.path, &dir.join(library.name))?;
+    /// Writes the plugin, which replaces a previous one only after it has run from this directory.
+    pub(super) fn install_program(&self) -> io::Result<()> {
+        let candidate = self.bin_dir.join(format!("{}.new", self.name));
+        replace(&candidate, PROGRAM, Permissions::from_mode(0o755))?;
+        if let Err(error) = trial::try_plugin(&candidate) {
+            fs::remove_file(&candidate)?;
+            return Err(trial::failure("the plugin does not run from connectInject.cni.cniBinDir", &error));
         }
-        copy_and_sync("/proc/self/exe", &dir.join("weft"))?;
 
-        check_copy_runs(&dir, &command)
+        fs::rename(candidate, self.bin_dir.join(&self.name))?;
+        // After a power failure, no configuration may name a plugin that is lost.
+        File::open(&self.bin_dir)?.sync_all()
     }
 
-    /// Removes all files but the script.
+    /// Installs the plugin again if another program has deleted or truncated it. If that fails, the runtime must stop
+    /// calling it.
+    pub(super) fn keep_program(&self) -> io::Result<()> {
+        let installed = self.bin_dir.join(&self.name).metadata();
+        if installed.is_ok_and(|file| file.len() == PROGRAM.len() as u64) {
+            return Ok(());
+        }
+
+        let outcome = self.install_program();
+        if outcome.is_err() && !self.is_required() {
+            self.remove_from_configs()?;
+        }
+        outcome
+    }
+
+    /// Removes all files but the plugin.
     pub(super) fn remove_files(&self) -> io::Result<()> {
         absent(fs::remove_dir_all(self.own_dir()))
     }
@@ -109,7 +112,7 @@ impl Agent {
         if fs::read_to_string(&copy).is_ok_and(|stored| stored == *content) {
             return Ok(());
         }
-        replace(&copy, content, path.metadata()?.permissions())?;
+        replace(&copy, content.as_bytes(), path.metadata()?.permissions())?;
         File::open(&self.net_dir)?.sync_all()
     }
 
@@ -135,62 +138,21 @@ impl Agent {
     }
 }
 
-/// A shared library that this process has loaded.
-struct Library<'a> {
-    path: &'a str,
-    name: &'a str,
-}
-
-/// Lists the shared libraries in the text of `/proc/self/maps`, whose sixth column has their paths.
-fn mapped_libraries(maps: &str) -> Vec<Library<'_>> {
-    let paths: BTreeSet<_> = maps.lines().filter_map(|line| line.split_whitespace().nth(5)).collect();
-
-    let mut libraries = Vec::new();
-    for path in paths {
-        if let Some((_, name)) = path.rsplit_once('/')
-            && name.contains(".so")
-        {
-            libraries.push(Library { path, name });
-        }
-    }
-    libraries
-}
-
-fn copy_and_sync(from: &str, to: &Path) -> io::Result<()> {
-    fs::copy(from, to)?;
-    File::open(to)?.sync_all()
-}
-
-/// Checks that `command` starts the copy of weft in `dir`.
-fn check_copy_runs(dir: &Path, command: &str) -> io::Result<()> {
-    let words: Vec<_> = command.split(' ').collect();
-    let output = Command::new(dir.join(words[0])).args(&words[1..]).arg("--help").current_dir(dir).output()?;
-    if !output.status.success() {
-        return Err(io::Error::other(format!("the copy does not run: {}", String::from_utf8_lossy(&output.stderr))));
-    }
-    Ok(())
-}
-
 /// Treats the removal of a missing file as a success.
 pub(super) fn absent(removal: io::Result<()>) -> io::Result<()> {
     removal.or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// The plugin. `command` runs weft in the directory of the copied files.
-fn script(command: &str) -> String {
-    include_str!("plugin.sh").replace("@VERSIONS@", &json!(VERSIONS).to_string()).replace("@COMMAND@", command)
-}
-
 fn rewrite(path: &Path, content: &str) -> io::Result<()> {
-    replace(&path.canonicalize()?, content, path.metadata()?.permissions())
+    replace(&path.canonicalize()?, content.as_bytes(), path.metadata()?.permissions())
 }
 
 /// Replaces a file atomically.
-fn replace(path: &Path, content: &str, permissions: Permissions) -> io::Result<()> {
+fn replace(path: &Path, content: &[u8], permissions: Permissions) -> io::Result<()> {
     let temporary = path.with_added_extension("weft-tmp");
     let write = |mut file: File| {
         file.set_permissions(permissions)?;
-        file.write_all(content.as_bytes())?;
+        file.write_all(content)?;
         file.sync_all()
     };
     write(File::create(&temporary)?)
@@ -200,6 +162,8 @@ fn replace(path: &Path, content: &str, permissions: Permissions) -> io::Result<(
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]

@@ -13,6 +13,7 @@ mod installation;
 mod network_config;
 mod plugin;
 pub(crate) mod proxies;
+mod trial;
 mod wait;
 
 pub use agent::{Agent, Redirect};
@@ -22,9 +23,3 @@ pub use wait::{TEST_ADDRESS, wait};
 
 /// The arguments of the init container that come before the flags of `weft connect redirect-traffic`.
 pub(crate) const WAIT_COMMAND: [&str; 4] = ["k8s", "cni", "wait", "--"];
-
-/// The versions of the CNI specification in which plugins can be chained.
-const VERSIONS: [&str; 5] = ["0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0"];
-
-/// The agent's socket, in the working directory of the plugin.
-const SOCKET: &str = "agent.sock";

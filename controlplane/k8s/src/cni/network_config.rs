@@ -5,7 +5,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::VERSIONS;
+use super::plugin::VERSIONS;
 use crate::lenient;
 
 /// A list of plugins that is not empty.

@@ -4,7 +4,7 @@ use weft_testkit::kubernetes::{apply, sh, try_sh, until_prints};
 
 use super::{CLOSED, CNI, Diagnosis, NODE, SMALL, VALUES, add_to_mesh, denied, intentions, probes, until_answers};
 
-/// The files of the node without the plugin's script, which stays.
+/// The files of the node without the plugin, which stays.
 const FILES_OF_NODE: &str = "cd /run/cluster/node-1; stat -c '%n %a' cni/* cni-bin/* | grep -v '/weft-cni '; cat cni/*";
 const AGENT_LOG: &str = "kubectl -n weft logs daemonset/weft-cni";
 

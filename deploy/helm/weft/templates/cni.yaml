@@ -76,11 +76,16 @@ spec:
             appArmorProfile: {type: Unconfined}
             seLinuxOptions: {type: spc_t}
             {{- end }}
+          # The agent answers its plugin once the plugin and the rules have worked on this node.
+          startupProbe:
+            exec: {command: [/host/bin/{{ $name }}, --ping]}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 60
           volumeMounts:
             - {name: bin, mountPath: /host/bin}
             - {name: net, mountPath: /host/net}
             - {name: netns, mountPath: /host/netns, mountPropagation: HostToContainer}
-            - {name: shell, mountPath: /host/sh, readOnly: true}
             {{- if $proxies.enabled }}
             - {name: state, mountPath: /host/state}
             - {name: cgroup, mountPath: /host/cgroup}
@@ -95,6 +100,4 @@ spec:
         - {name: bin, hostPath: {path: {{ quote $cni.cniBinDir }}, type: Directory}}
         - {name: net, hostPath: {path: {{ quote $cni.cniNetDir }}, type: Directory}}
         - {name: netns, hostPath: {path: {{ quote $cni.cniNetnsDir }}, type: DirectoryOrCreate}}
-        # A script starts the plugin. On a node without a shell it would stop all pods, so the agent does not start there.
-        - {name: shell, hostPath: {path: /bin/sh, type: File}}
 {{- end }}

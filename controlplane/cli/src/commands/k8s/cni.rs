@@ -20,7 +20,7 @@ use crate::output;
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Cni {
     Agent(Box<Agent>),
-    /// Run one operation of the CNI specification; the container runtime runs this command
+    /// Run one operation of the CNI specification, as the plugin on a node does
     #[command(after_help = "\
 Examples:
   weft k8s cni plugin < network.json")]
@@ -116,7 +116,7 @@ impl Cni {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         match self {
             Self::Agent(agent) => agent.run().await,
-            Self::Plugin => plugin(env).await,
+            Self::Plugin => plugin(env),
             Self::Proxy(proxy) => {
                 Err(cni::become_proxy(proxy.user, &proxy.arguments)).context("cannot start the proxy")
             }
@@ -177,18 +177,21 @@ fn run_nft(script: &Script) -> io::Result<()> {
 }
 
 /// Runs one CNI operation. The runtime passes its parameters in variables, and the network configuration on standard input.
-async fn plugin(env: &Env) -> CommandResult {
+fn plugin(env: &Env) -> CommandResult {
     let command = env.plain("CNI_COMMAND").ok_or_else(|| Failure::new("the variable CNI_COMMAND is not set"))?;
-    let config = serde_json::from_reader(io::stdin().lock()).context("expected a network configuration as input")?;
+    let config: serde_json::Value =
+        serde_json::from_reader(io::stdin().lock()).context("expected a network configuration as input")?;
+    let config = config.to_string();
     let invocation = Invocation {
         command,
         arguments: env.plain("CNI_ARGS").unwrap_or_default(),
         netns: env.plain("CNI_NETNS").unwrap_or_default(),
         config: &config,
         is_required: env.plain("WEFT_CNI_REQUIRED").is_some(),
+        has_agent: true,
     };
 
-    match cni::plugin(&invocation).await.context("no proxy")? {
+    match cni::plugin(&invocation).context("no proxy")? {
         Some(result) => output::finish(&format!("{result}\n")),
         None => Ok(DONE),
     }

@@ -129,6 +129,17 @@ impl Proxies {
         Ok(Vec::from_iter(probed))
     }
 
+    /// Writes each kind of rule that only node proxies need, in the network namespace of the calling thread.
+    pub(super) fn write_sample_rules(&self) -> io::Result<()> {
+        (self.nft)(&rules::closed(process::user_of("sample")))?;
+        (self.nft)(&rules::of_probes(&[SocketAddr::from(([192, 0, 2, 1], 80))]))
+    }
+
+    /// Writes the node's rules as they should already be.
+    pub(super) fn rewrite_probe_rules(&self) -> io::Result<()> {
+        (self.nft)(&rules::of_probes(&self.probed_addresses()?))
+    }
+
     /// Removes the node's tables if no pod has a proxy. They are empty then, so a failure does no harm.
     pub(super) fn remove_unused_tables(&self) {
         if !fs::read_dir(&self.state_dir).is_ok_and(|mut pods| pods.next().is_none()) {
