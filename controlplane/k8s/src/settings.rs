@@ -104,6 +104,16 @@ pub(crate) struct InjectSettings {
     /// Whether these agents also run the proxies of pods.
     #[serde(default)]
     pub(crate) node_proxies: bool,
+    /// The port of the controller's pods.
+    #[serde(default = "default_webhook_port")]
+    pub(crate) webhook_port: u16,
+    /// Whether the controller runs in the network of its nodes.
+    #[serde(default)]
+    pub(crate) host_network: bool,
+}
+
+const fn default_webhook_port() -> u16 {
+    8443
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -249,6 +249,12 @@ connectInject:
   aggregateRoles: true
   # The webhook's failure policy. With "Ignore", pods start without a sidecar while no controller answers.
   failurePolicy: Fail
+  # The port of the controller's pods, which the API server and new pods call. The firewall of a private GKE cluster
+  # allows 10250.
+  webhookPort: 8443
+  # Runs the controller in the network of its nodes, for an API server that cannot reach pods. Each replica needs a node
+  # on which webhookPort is free, and weft's namespace needs the Pod Security level "privileged".
+  hostNetwork: false
   # Installs weft's CRDs, which only one release in a cluster may do. Uninstalling the release keeps them.
   installCRDs: true
   transparentProxy:

@@ -78,7 +78,9 @@ async fn check_controller(installation: &Installation<'_>, lines: &mut Lines) ->
         )
     {
         let remedy = unless_stopped(format!(
-            "let the API server reach the port 8443 of the pods behind the Service {name}-controller: check firewalls and network policies"
+            "let the API server reach port {} of the pods behind the Service {name}-controller: check firewalls and \
+             network policies, or set connectInject.webhookPort or connectInject.hostNetwork",
+            settings.inject.webhook_port
         ));
         lines.require("the API server reaches its webhooks", installation.webhook_fault().await, &remedy);
     }

@@ -14,9 +14,6 @@ use crate::pod::ports::{Port, Ports};
 use crate::pod::{Workload, probes};
 use crate::settings::Settings;
 
-/// The port of the controller's pods.
-const CONTROLLER_PORT: u16 = 8443;
-
 /// A pod that has a proxy, or will get one.
 pub(super) struct Member {
     namespace: Object,
@@ -220,10 +217,10 @@ impl PolicyReview<'_> {
             return None;
         }
 
-        let ports =
-            [settings.servers.http_port, settings.servers.grpc_port, CONTROLLER_PORT].map(|port| json!({"port": port}));
+        let ports = [settings.servers.http_port, settings.servers.grpc_port, settings.inject.webhook_port]
+            .map(|port| json!({"port": port}));
         let mut rule = json!({"ports": ports});
-        if settings.servers.replicas > 0 {
+        if settings.servers.replicas > 0 && !settings.inject.host_network {
             rule["to"] = json!([{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": own.name()}}}]);
         }
         Some(self.add_rule(Direction::Egress, &rule))
@@ -253,7 +250,7 @@ fn reaches_control_plane(settings: &Settings, namespace: &Object, member: &Membe
     let needed = [
         ("server", settings.servers.http_port),
         ("server", settings.servers.grpc_port),
-        ("controller", CONTROLLER_PORT),
+        ("controller", settings.inject.webhook_port),
     ];
 
     needed.into_iter().all(|(component, port)| {
@@ -261,8 +258,9 @@ fn reaches_control_plane(settings: &Settings, namespace: &Object, member: &Membe
         let labels = BTreeMap::from_iter(labels.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let called = Member { namespace: namespace.clone(), labels, ports: Vec::new(), probed: BTreeSet::new() };
 
-        // External servers have no pods that a rule could select, so only the port is checked.
-        let is_external = component == "server" && settings.servers.replicas == 0;
+        // No rule can select external servers or pods in a node's network, so only the port is checked.
+        let is_external =
+            if component == "server" { settings.servers.replicas == 0 } else { settings.inject.host_network };
         member
             .rules(policies, Direction::Egress)
             .any(|(policy, rule)| rule.allows(port, "") && (is_external || called.is_peer(policy, &rule.to)))

@@ -40,6 +40,12 @@ global.federation.joinToken.secretName=own|global.acls.bootstrapToken.secretName
 client.enabled=true,server.exposeGossipAndRPCPorts=true|the same ports of a node
 meshGateway.program=haproxy|meshGateway.program: expected weft or envoy
 server.limits.recommended=yes|server.limits.recommended: expected true, false or null
+server.joinAddress=https://weft.example|server.joinAddress: expected HOST or HOST:PORT
+server.joinAddress=10.0.0.256|server.joinAddress: expected HOST or HOST:PORT
+server.joinAddress=weft.example:70000|server.joinAddress: expected HOST or HOST:PORT
+server.joinService.type=Headless|server.joinService.type: expected
+connectInject.webhookPort=443|connectInject.webhookPort: expected a port
+connectInject.webhookPort=10250,connectInject.hostNetwork=true|belongs to the kubelet
 server.storage=10|server.storage: expected a size
 server.extraConfig=oops|server.extraConfig: expected a JSON object
 server.tolerations=a: b: c|expected YAML

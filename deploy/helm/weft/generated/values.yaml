@@ -42,6 +42,10 @@ server:
   serverCert:
     secretName: any
   exposeGossipAndRPCPorts: switch
+  joinAddress: any
+  joinService:
+    type: any
+    annotations: any
   limits:
     recommended: any
     requestLimits:
@@ -105,6 +109,8 @@ connectInject:
   kubeconfigGroup: any
   aggregateRoles: switch
   failurePolicy: any
+  webhookPort: any
+  hostNetwork: switch
   installCRDs: switch
   transparentProxy:
     defaultEnabled: switch

@@ -132,6 +132,8 @@ repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm templa
   "namespaces" (dict "allow" $inject.k8sAllowNamespaces "deny" (concat $inject.k8sDenyNamespaces (list "kube-system" "kube-public")))
   "defaults" $defaults
   "initResources" (include "weft.json" (list . $inject.initContainer.resources) | fromJson)) -}}
+{{- if ne (int ($inject.webhookPort | default 8443)) 8443 }}{{ $_ = set $settings.inject "webhookPort" (int $inject.webhookPort) }}{{ end -}}
+{{- if $inject.hostNetwork }}{{ $_ = set $settings.inject "hostNetwork" true }}{{ end -}}
 {{- if (.Values.nodeProxy).enabled }}{{ $_ = set $settings.inject "nodeProxies" true }}{{ end -}}
 {{- if and $inject.enabled (or $inject.cni.enabled $settings.inject.nodeProxies) }}{{ $_ = set $settings.inject "cniNamespace" ($inject.cni.namespace | default $namespace) }}{{ end -}}
 

@@ -47,6 +47,7 @@ generated/values.yaml, their path.
 {{- $join := .Values.server.joinAddress -}}
 {{- $joinPort := include "weft.joinPort" . | int -}}
 {{- $address := `^(([\w-]+\.)*[a-zA-Z][\w-]*|((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)\.){3}(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)|\[[0-9a-fA-F:]+\])(:[1-9]\d{0,4})?$` -}}
+{{- $webhookPort := dig "webhookPort" 8443 .Values.connectInject | int -}}
 {{- range list
   (list (not $global.image) "global.image: expected the image of weft in your registry, which \"make image\" builds")
   (list (not (regexMatch "^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$" (toString $global.clusterName))) "global.clusterName: expected up to 32 lower-case letters, digits and '-'")
@@ -62,6 +63,8 @@ generated/values.yaml, their path.
   (list (and $join (not (and (kindIs "string" $join) (regexMatch $address $join) (le $joinPort 65535)))) "server.joinAddress: expected HOST or HOST:PORT, such as weft.example, 10.0.0.5:30300 or [fd00::5]:8300")
   (list (and $join (not $hasServers)) "server.joinAddress: this cluster runs no servers: set join_addresses on the external ones")
   (list (not (has ((.Values.server.joinService).type | default "NodePort") (list "NodePort" "LoadBalancer" "ClusterIP"))) "server.joinService.type: expected NodePort, LoadBalancer or ClusterIP")
+  (list (or (lt $webhookPort 1024) (gt $webhookPort 65535)) "connectInject.webhookPort: expected a port from 1024 to 65535")
+  (list (and .Values.connectInject.hostNetwork (eq $webhookPort 10250)) "connectInject.webhookPort: with hostNetwork, port 10250 belongs to the kubelet")
   (list (lt (int .Values.connectInject.replicas) 1) "connectInject.replicas: expected 1 or more")
   (list (and $tls.enabled $isForeignCertificate (not $tls.caCert.secretName)) "global.tls.caCert.secretName: expected the Secret with the CA of the servers' certificates")
   (list (and $tls.enabled $issues $tls.caCert.secretName (not $tls.caKey.secretName)) "global.tls.caKey.secretName: the controller needs the key of your CA to issue the certificates of agents")

@@ -297,7 +297,7 @@ spec:
     app.kubernetes.io/instance: "weft"
     app.kubernetes.io/component: controller
   ports:
-    - {name: https, port: 443, targetPort: 8443}
+    - {name: https, port: 443, targetPort: https}
 ---
 # The names of the servers' pods, by which they find each other.
 apiVersion: v1
@@ -422,17 +422,20 @@ spec:
             seccompProfile: {type: RuntimeDefault}
             appArmorProfile: {type: Unconfined}
             seLinuxOptions: {type: spc_t}
+          # The agent answers its plugin once the plugin and the rules have worked on this node.
+          startupProbe:
+            exec: {command: [/host/bin/weft-cni, --ping]}
+            periodSeconds: 2
+            timeoutSeconds: 5
+            failureThreshold: 60
           volumeMounts:
             - {name: bin, mountPath: /host/bin}
             - {name: net, mountPath: /host/net}
             - {name: netns, mountPath: /host/netns, mountPropagation: HostToContainer}
-            - {name: shell, mountPath: /host/sh, readOnly: true}
       volumes:
         - {name: bin, hostPath: {path: "/opt/cni/bin", type: Directory}}
         - {name: net, hostPath: {path: "/etc/cni/net.d", type: Directory}}
         - {name: netns, hostPath: {path: "/run/netns", type: DirectoryOrCreate}}
-        # A script starts the plugin. On a node without a shell it would stop all pods, so the agent does not start there.
-        - {name: shell, hostPath: {path: /bin/sh, type: File}}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -481,6 +484,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           command: [weft, k8s, controller, --settings=/etc/weft-controller/settings.json, --log-level=info]
+          args: ["--listen=0.0.0.0:8443"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -134,6 +134,9 @@ data:
       "client_addr": "0.0.0.0",
       "datacenter": "dc1",
       "domain": "consul",
+      "join_addresses": [
+        "192.0.2.7"
+      ],
       "limits": {
         "request_limits": {
           "mode": "enforcing",
@@ -209,7 +212,7 @@ spec:
     app.kubernetes.io/instance: "weft"
     app.kubernetes.io/component: controller
   ports:
-    - {name: https, port: 443, targetPort: 8443}
+    - {name: https, port: 443, targetPort: https}
 ---
 # The names of the servers' pods, by which they find each other.
 apiVersion: v1
@@ -249,6 +252,29 @@ spec:
   ports:
     - {name: http, port: 8500}
     - {name: grpc, port: 8502}
+---
+# The stable address at which machines reach the servers.
+apiVersion: v1
+kind: Service
+metadata:
+  name: mesh-join
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: join
+  annotations: {}
+spec:
+  type: LoadBalancer
+  loadBalancerIP: "192.0.2.7"
+  # Machines must be connected when a new leader begins to count their heartbeats.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: server
+  ports:
+    - {name: server, port: 8300, targetPort: 8300}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -297,6 +323,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           command: [weft, k8s, controller, --settings=/etc/weft-controller/settings.json, --log-level=info]
+          args: ["--listen=0.0.0.0:8443"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -339,7 +366,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: server
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"aa79614d6c6f031f028e2e599efe3173fa4d5929bbef817cb43054170d9b030c"}
+      annotations: {"weft.internal/digest":"fe046800fbbfc17e0d0024cbc82cd6799efe2ca3de0495006b1ad9ffd5104c99"}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false

@@ -280,7 +280,7 @@ spec:
     app.kubernetes.io/instance: "weft"
     app.kubernetes.io/component: controller
   ports:
-    - {name: https, port: 443, targetPort: 8443}
+    - {name: https, port: 443, targetPort: https}
 ---
 # The names of the servers' pods, by which they find each other.
 apiVersion: v1
@@ -407,6 +407,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           command: [weft, k8s, controller, --settings=/etc/weft-controller/settings.json, --log-level=info]
+          args: ["--listen=0.0.0.0:8443"]
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
