@@ -22,6 +22,9 @@ if [ $$ != 1 ]; then
         unshare "${namespaces[@]}" --fork --kill-child --mount-proc --propagation private "$0" "$kind" "$@"
 fi
 
+# containerd would judge the machine's /run/netns, which is private here, even if another mount hides it.
+while mountpoint -q /run/netns; do umount --lazy /run/netns; done
+
 # In this mount namespace, the cluster's files replace those of the machine below /run and /var/log.
 mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /var/log
