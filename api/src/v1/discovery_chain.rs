@@ -103,6 +103,7 @@ fn overrides(call: &ApiCall) -> Result<Overrides, ApiError> {
     }
     Ok(Overrides {
         caller_datacenter: None,
+        skips_splitters: false,
         connect_timeout: Some(wanted.override_connect_timeout.0).filter(|timeout| !timeout.is_zero()),
         protocol: wanted.override_protocol.to_lowercase(),
         mesh_gateway_mode: mode,

@@ -59,6 +59,7 @@ mod several_ports;
 mod sizes;
 mod socket_memory;
 mod suggested_fixes;
+mod tcp_splits;
 mod timeouts;
 mod timeouts_agree;
 mod tokens;

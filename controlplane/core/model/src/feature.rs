@@ -146,6 +146,9 @@ pub(crate) const VERSION_0_4: u32 = 13;
 /// The feature level from which intentions and invariants may name source networks.
 pub const SOURCE_NETWORKS: u32 = VERSION_0_4;
 
+/// The feature level from which splitters may divide connections, and gateways may have address lists, gRPC-Web and faults.
+pub(crate) const TRAFFIC_FIELDS: u32 = VERSION_0_4;
+
 /// The feature level from which each revoked holder of certificates has a row of its own.
 pub const REVOCATION_ROWS: u32 = VERSION_0_4;
 
@@ -314,6 +317,11 @@ pub const FEATURES: &[Feature] = &[
         name: "the templated policy weft/tap",
         is_written_by: |command| matches!(command, Command::Acl(op) if op.has_tap()),
     },
+    Feature {
+        level: TRAFFIC_FIELDS,
+        name: "TCP splits, and address lists, gRPC-Web and faults at gateways",
+        is_written_by: uses_traffic_fields,
+    },
     Feature { level: SOURCE_NETWORKS, name: "intentions for source networks", is_written_by: uses_networks },
     Feature {
         level: SOURCE_NETWORKS,
@@ -393,6 +401,15 @@ fn uses_grants(command: &Command) -> bool {
         || copies(command, |row| matches!(row, Row::Entry(entry) if excepts(&entry.value)))
         || matches!(command, Command::Acl(op) if matches!(&**op, AclOp::PolicySet { policy, .. } if has_rule(policy)))
         || copies(command, |row| matches!(row, Row::Policy(policy) if has_rule(&policy.value)))
+}
+
+fn uses_traffic_fields(command: &Command) -> bool {
+    fn has_fields(entry: &ConfigEntry) -> bool {
+        let kinds = [Kind::ServiceSplitter, Kind::ApiGateway, Kind::IngressGateway, Kind::HttpRoute];
+        kinds.contains(&entry.kind()) && entry.level() >= TRAFFIC_FIELDS
+    }
+    writes_entry(command, has_fields)
+        || copies(command, |row| matches!(row, Row::Entry(entry) if has_fields(&entry.value)))
 }
 
 /// Whether a command names a `network-intentions` entry, or writes an invariant that excepts networks.

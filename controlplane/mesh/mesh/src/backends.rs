@@ -170,7 +170,12 @@ impl Pool<'_> {
     fn routing(&self) -> Result<Routing, ChainError> {
         let empty_backend = Backend::default();
         let (first, others) = self.backends.split_first().unwrap_or((&empty_backend, &[]));
-        let routing = self.compile(first, "", self.is_http)?;
+        let overrides = match (first.start_at.as_str(), self.is_http) {
+            ("", _) => Overrides::only_resolver(),
+            (_, false) => Overrides::connections(),
+            (_, true) => Overrides::default(),
+        };
+        let routing = self.compile(first, "", overrides)?;
         if others.is_empty() {
             return Ok(routing);
         }
@@ -182,10 +187,10 @@ impl Pool<'_> {
                 continue;
             }
 
-            // The other backends contribute only targets, so they are compiled without HTTP routes.
+            // The other backends contribute only targets, so they are compiled without routes and splits.
             let mut members = BTreeMap::from([(target.clone(), destination.clone())]);
             for other in others {
-                members.extend(self.compile(other, &target.subset, false)?.targets);
+                members.extend(self.compile(other, &target.subset, Overrides::only_resolver())?.targets);
             }
             replacements.insert(target.clone(), self.balanced(&members));
         }
@@ -214,16 +219,13 @@ impl Pool<'_> {
 
     /// Compiles the discovery chain of one item of a resolver's `Backends`. `subset` replaces the service's default
     /// subset if the service defines it, unless the backend names a defined subset itself.
-    fn compile(&self, backend: &Backend, subset: &str, is_http: bool) -> Result<Routing, ChainError> {
+    fn compile(&self, backend: &Backend, subset: &str, overrides: Overrides) -> Result<Routing, ChainError> {
         let service = self.service(backend);
-
-        // Overriding the protocol with `tcp` skips routers and splitters. An empty protocol overrides nothing.
-        let protocol = if is_http && !backend.start_at.is_empty() { "" } else { "tcp" };
         let request = Request {
             service: service.to_string(),
             datacenter: self.datacenter.clone(),
             trust_domain: String::new(),
-            overrides: Overrides { protocol: protocol.to_owned(), ..Overrides::default() },
+            overrides,
         };
         let chain = compile(&BackendEntries { view: self.view, service: service.as_str(), backend, subset }, &request)?;
         let routing = routing::compile(&chain, Defaults::of(self.view), &mut Vec::new());

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use weft_model::config_entry::{Protocol, ServiceResolver};
+use weft_model::config_entry::{Protocol, ServiceResolver, ServiceSplitter};
 use weft_model::discovery_chain::{ChainError, CompiledChain, Overrides, Request, Target, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::{ResolveQueryError, StateView};
@@ -19,8 +19,10 @@ pub struct Chain {
     pub compiled: Result<CompiledChain, RoutingError>,
     /// The routing of HTTP requests.
     pub requests: Result<Arc<Routing>, RoutingError>,
-    /// The routing of TCP connections, which ignores the service's router and splitter.
+    /// The routing of TCP connections, which ignores the service's router, and splitters without `Connections`.
     pub connections: Result<Arc<Routing>, RoutingError>,
+    /// The routing by the service's resolver alone.
+    pub resolved: Result<Arc<Routing>, RoutingError>,
     /// Settings of the service's router, splitter and resolver that proxies do not support.
     pub notices: Vec<Notice>,
 }
@@ -54,8 +56,8 @@ impl From<RoutingError> for String {
 impl Chain {
     /// The chain without its router and splitter, and with other targets: for prepared queries and addresses outside the mesh.
     pub(crate) fn to(&self, target: Target, failover: Vec<Target>) -> Self {
-        let routing = self.connections.clone().map(|routing| Arc::new(routing.to(target, failover)));
-        Self { requests: routing.clone(), connections: routing, ..self.clone() }
+        let routing = self.resolved.clone().map(|routing| Arc::new(routing.to(target, failover)));
+        Self { requests: routing.clone(), connections: routing.clone(), resolved: routing, ..self.clone() }
     }
 }
 
@@ -91,18 +93,21 @@ pub fn chain(view: &StateView<'_>, service: &ServiceName, datacenter: &Datacente
     // A target has a `selection` if it comes from the `Backends` of a resolver.
     let has_backends =
         requests.iter().flat_map(|routing| routing.targets.keys()).any(|target| target.selection.is_some());
-    let connections = match &compiled {
-        // Routers and splitters, including those of backends, do not apply to connections. Compiling again with the
-        // protocol `tcp` leaves them out.
-        Ok(chain) if chain.start_target().is_none() || has_backends => {
-            let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-            let compiled = self::compiled(view, service, datacenter, tcp).map_err(RoutingError::Chain);
-            compiled.map(|chain| routing(&chain, false, &mut Vec::new()))
-        }
-        Ok(_) | Err(_) => requests.clone(),
-    };
+    let has_http_steps = compiled.as_ref().is_ok_and(|chain| chain.start_target().is_none() || has_backends);
+    if !has_http_steps {
+        return Chain { compiled, connections: requests.clone(), resolved: requests.clone(), requests, notices };
+    }
 
-    Chain { compiled, requests, connections, notices }
+    // Routers and most splitters, including those of backends, do not apply to connections.
+    let without_http = |overrides| {
+        let compiled = self::compiled(view, service, datacenter, overrides).map_err(RoutingError::Chain);
+        compiled.map(|chain| routing(&chain, false, &mut Vec::new()))
+    };
+    let resolved = without_http(Overrides::only_resolver());
+    let is_split = view.document::<ServiceSplitter>(service.as_str()).is_some_and(|splitter| splitter.connections);
+    let connections = if is_split { without_http(Overrides::connections()) } else { resolved.clone() };
+
+    Chain { compiled, requests, connections, resolved, notices }
 }
 
 /// The chain of a port at the assigned virtual IPs of a service, for callers with this protocol.
@@ -116,7 +121,7 @@ pub(crate) fn of_port(view: &StateView<'_>, (service, port, protocol): &PortKey,
         Err(RoutingError::UnknownPort { service: service.clone(), port: *port })
     };
     let compiled = Err(RoutingError::PortWithoutChain);
-    Chain { compiled, connections: requests.clone(), requests, notices: Vec::new() }
+    Chain { compiled, connections: requests.clone(), resolved: requests.clone(), requests, notices: Vec::new() }
 }
 
 /// A service, one of its virtual ports, and the protocol of the caller.

@@ -49,7 +49,12 @@ pub fn subscriptions(mesh: &Mesh, view: &StateView<'_>) -> BTreeMap<Datacenter, 
     // Subscribe to the remote targets of these chains, and to the failover targets of prepared queries.
     for (service, datacenter) in chains {
         let chain = &mesh.chain_in(view, &service, datacenter).value;
-        let targets = chain.requests.iter().chain(&chain.connections).flat_map(|routing| routing.all_targets());
+        let targets = chain
+            .requests
+            .iter()
+            .chain(&chain.connections)
+            .chain(&chain.resolved)
+            .flat_map(|routing| routing.all_targets());
         for target in targets.filter(|target| target.peer.is_empty() && target.datacenter != *local) {
             subscribed.entry(target.datacenter.clone()).or_default().insert(target.service.clone());
         }

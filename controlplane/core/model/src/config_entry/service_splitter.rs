@@ -9,6 +9,7 @@ use super::shared::{is_default, validate_name, validate_partition};
 use super::{HeaderModifiers, header_fault};
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::{ENTRY_ADDITIONS, TRAFFIC_FIELDS};
 use crate::time::GoDuration;
 
 /// The `service-splitter` config entry.
@@ -22,6 +23,9 @@ pub struct ServiceSplitter {
     /// Keeps a caller on the split that its first request got. Not part of Consul.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sticky: Option<Sticky>,
+    /// Also divides TCP connections, so that the service needs no HTTP protocol. Not part of Consul.
+    #[serde(skip_serializing_if = "is_default")]
+    pub connections: bool,
     #[serde(skip_serializing_if = "Meta::is_empty")]
     pub meta: Meta,
 }
@@ -129,6 +133,9 @@ impl Entry for ServiceSplitter {
             let service = if split.service.is_empty() { &self.name } else { &split.service };
             // Splits with the same destination can differ in their headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
+            if self.connections && !is_plain {
+                faults.add(format!("Splits[{position}]"), "cannot change headers if Connections is set");
+            }
             if is_plain && !destinations.insert((service, &split.service_subset)) {
                 faults.say_at(
                     "Splits",
@@ -142,6 +149,9 @@ impl Entry for ServiceSplitter {
 
         if let Some(sticky) = &self.sticky {
             sticky.validate(faults);
+            if self.connections {
+                faults.add("Sticky", "cannot be combined with Connections");
+            }
         }
 
         // Add hundredths of a percent as integers, so that rounding cannot change the sum.
@@ -154,6 +164,13 @@ impl Entry for ServiceSplitter {
 
     fn has_additions(&self) -> bool {
         self.sticky.is_some()
+    }
+
+    fn level(&self) -> u32 {
+        if self.connections {
+            return TRAFFIC_FIELDS;
+        }
+        if self.has_additions() { ENTRY_ADDITIONS } else { 0 }
     }
 
     fn destinations(&self) -> Vec<&str> {

@@ -18,7 +18,7 @@ pub(super) struct Compiler<'a> {
     pub(super) request: &'a Request,
     /// The protocol of the first service in the discovery chain. All services of a chain must have the same one.
     protocol: Option<String>,
-    /// Whether the discovery chain has a router or splitter.
+    /// Whether the discovery chain has a router, or a splitter that divides only requests.
     needs_http: bool,
     /// The number of nested splitters that are being compiled.
     depth: usize,
@@ -172,10 +172,10 @@ impl<'a> Compiler<'a> {
             return Ok(Some(key));
         }
         let Some(splitter) = self.read(service, ServiceSplitter::clone) else { return Ok(None) };
-        if !self.routes_requests() {
+        if self.request.overrides.skips_splitters || !(splitter.connections || self.routes_requests()) {
             return Ok(None);
         }
-        self.needs_http = true;
+        self.needs_http |= !splitter.connections;
         self.enter_splitter()?;
 
         // Add the splitter's unfinished node first, so that a cycle ends the recursion. `graph::refuse_cycles` reports

@@ -68,6 +68,22 @@ pub struct Overrides {
     pub mesh_gateway_mode: MeshGatewayMode,
     /// The datacenter of the caller, if the chain is compiled for another one.
     pub caller_datacenter: Option<Datacenter>,
+    /// Leaves out even the splitters that divide connections.
+    pub skips_splitters: bool,
+}
+
+impl Overrides {
+    /// The chain of TCP connections: without the router, and without splitters that divide only requests.
+    #[must_use]
+    pub fn connections() -> Self {
+        Self { protocol: "tcp".to_owned(), ..Self::default() }
+    }
+
+    /// The chain that starts at the resolver, and so has a single target.
+    #[must_use]
+    pub fn only_resolver() -> Self {
+        Self { skips_splitters: true, ..Self::connections() }
+    }
 }
 
 /// The discovery chain of a service.

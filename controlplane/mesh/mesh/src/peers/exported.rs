@@ -132,7 +132,7 @@ pub fn exported_routing(
 ) -> Option<Routing> {
     let routes = is_exported(view, peer, service).then(|| flatten(view, local, peer, service).0)?;
     let routes = match routes {
-        Some(routes) if is_http => routes,
+        Some(routes) if is_http || routes.splits_connections => routes,
         Some(routes) => Routes::to(routes.connections),
         None => Routes::to(RoutedTarget { service: service.clone(), subset: String::new() }),
     };

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use weft_model::config_entry::{HeaderModifiers, Kind, Route, RouteMirror, ServiceResolver, Split};
+use weft_model::config_entry::{HeaderModifiers, Kind, Protocol, Route, RouteMirror, ServiceResolver, Split};
 use weft_model::discovery_chain::{CompiledChain, CompiledRoute, NodeKind, Overrides};
 use weft_model::peering::RoutedTarget;
 use weft_model::{Datacenter, ServiceName};
@@ -44,8 +44,7 @@ struct Flattener<'a> {
 impl Flattener<'_> {
     /// Flattens the service's chain into routes for the peer. Returns `None` if all calls simply go to the service.
     fn routes(&mut self) -> Result<Option<Routes>, String> {
-        let tcp = Overrides { protocol: "tcp".into(), ..Overrides::default() };
-        let chain = chain::compiled(self.view, self.service, self.local, tcp)?;
+        let chain = chain::compiled(self.view, self.service, self.local, Overrides::only_resolver())?;
         // The gateway chooses the default subset, so that a new one replaces no listener of the peer.
         let default = exported_target(self.view, self.local, self.service, "");
         let differs_from_default = |to: &RoutedTarget| to.service != default.service || to.subset != default.subset;
@@ -61,7 +60,13 @@ impl Flattener<'_> {
             NodeKind::Router => start.routes.iter().filter_map(|route| self.route(&chain, route)).collect(),
         };
 
-        let routes = Routes { connections, requests, has_consul_defaults: Defaults::of(self.view).are_consuls() };
+        let splits_connections = start.kind == NodeKind::Splitter && !Protocol::parse(&chain.protocol).is_http();
+        let routes = Routes {
+            connections,
+            requests,
+            splits_connections,
+            has_consul_defaults: Defaults::of(self.view).are_consuls(),
+        };
         // The peer makes the same checks.
         Routes::decode(&routes.encode())?.compile(self.service, "http")?;
         Ok(Some(routes))

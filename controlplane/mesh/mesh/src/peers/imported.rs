@@ -20,6 +20,7 @@ use crate::routing::{Routing, compose};
 pub(crate) struct ImportedRoutes {
     connections: RoutedTarget,
     requests: Routing,
+    splits_connections: bool,
 }
 
 impl ImportedRoutes {
@@ -29,7 +30,7 @@ impl ImportedRoutes {
         let is_grpc = peer.services.get(service)?.default == "grpc";
         Some(Routes::decode(peer.routes.get(service)?).and_then(|routes| {
             let requests = routes.compile(service, if is_grpc { "grpc" } else { "http" })?;
-            Ok(Self { connections: routes.connections, requests })
+            Ok(Self { connections: routes.connections, requests, splits_connections: routes.splits_connections })
         }))
     }
 }
@@ -47,9 +48,9 @@ pub fn routed_target(target: &Target) -> RoutedTarget {
     RoutedTarget { service: service.into(), subset: subset.to_owned() }
 }
 
-/// Extends a routing with the routes that peers have sent for its targets. As within a cluster, TCP connections,
-/// mirrors and failover follow only the peer's redirects. `reasons` gets a message for imported routes that do not
-/// apply.
+/// Extends a routing with the routes that peers have sent for its targets. As within a cluster, mirrors, failover and
+/// TCP connections without a splitter follow only the peer's redirects. `reasons` gets a message for imported routes
+/// that do not apply.
 pub(crate) fn with_imported_routes(
     mesh: &Mesh,
     view: &StateView<'_>,
@@ -65,10 +66,10 @@ pub(crate) fn with_imported_routes(
         match &mesh.imported_routes(view, &called.peer, &called.service).value {
             None => {}
             Some(Err(why)) => reasons.push(format!("{} do not apply: {why}", about(called))),
-            Some(Ok(ImportedRoutes { connections, requests })) => {
+            Some(Ok(ImportedRoutes { connections, requests, splits_connections })) => {
                 redirects.insert(called.clone(), imported_target(called, connections));
                 let requests = requests.with_targets(|to| imported_target(called, &RoutedTarget::of(to)));
-                if is_http {
+                if is_http || *splits_connections {
                     inner.insert(imported_target(called, connections), requests);
                 } else if requests.routes.len() > 1 || requests.targets.len() > 1 {
                     reasons.push(format!("{} apply only to an upstream with an HTTP protocol", about(called)));

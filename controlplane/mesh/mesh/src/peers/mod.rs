@@ -48,7 +48,7 @@ pub fn chain(view: &StateView<'_>, local: &Datacenter, upstream: &Upstream) -> C
         .as_ref()
         .map(|chain| Arc::new(routing::compile(chain, Defaults::of(view), &mut Vec::new())))
         .map_err(Clone::clone);
-    Chain { compiled, requests: routing.clone(), connections: routing, notices: Vec::new() }
+    Chain { compiled, requests: routing.clone(), connections: routing.clone(), resolved: routing, notices: Vec::new() }
 }
 
 /// The config entries that redirect a service to a peer.

@@ -35,6 +35,9 @@ pub(super) struct Routes {
     /// The last route takes all requests.
     pub(super) requests: Vec<FlatRoute>,
     pub(super) has_consul_defaults: bool,
+    /// Whether connections follow the splits of `requests`, which then has one route.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) splits_connections: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -77,6 +80,9 @@ impl Routes {
             return Err("the name of a target is not valid in a TLS server name".to_owned());
         }
 
+        if routes.splits_connections && routes.requests.len() != 1 {
+            return Err("they split connections by several routes".to_owned());
+        }
         routes.requests.iter().try_for_each(FlatRoute::check)?;
         Ok(routes)
     }
@@ -94,6 +100,7 @@ impl Routes {
             connections: target,
             requests: vec![FlatRoute { splits, ..FlatRoute::default() }],
             has_consul_defaults: false,
+            splits_connections: false,
         }
     }
 

@@ -82,7 +82,7 @@ fn add_cluster(
 
     // A filter names one cluster, so the service's resolver applies, but not its router or splitter.
     let chain = mesh.chain(view, &upstream.destination_name);
-    let routing = chain.value.connections.clone()?;
+    let routing = chain.value.resolved.clone()?;
     let routing = outbound::check_remote_targets(routing, mesh, view, about, &mut plan.notices)?;
 
     // Follow the redirects of peers, then apply namespace isolation, which removes the endpoints of denied targets. In

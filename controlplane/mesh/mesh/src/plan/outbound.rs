@@ -97,7 +97,8 @@ impl RouteTable {
 
     /// See [`Outbound::split`].
     fn tcp_split(&self) -> Vec<(ClusterId, u32)> {
-        if !self.has_tcp_backends() {
+        let has_splitter = !self.protocol.is_http() && self.routing.targets.len() > 1;
+        if !has_splitter && !self.has_tcp_backends() {
             return Vec::new();
         }
         self.routing.connection_legs().iter().map(|leg| (self.cluster(&leg.target), leg.share)).collect()
@@ -257,6 +258,10 @@ pub(super) fn prepare_chain(
     // The routes of a peer cannot replace the user's own cluster by several ones.
     let has_routes = is_http && policy.cluster_json.is_none();
     let routing = peers::routed(mesh, view, (routing?, has_routes), about, &mut plan.notices);
+    if policy.cluster_json.is_some() {
+        // A peer's split of connections applies nevertheless.
+        policy.cluster_json = custom_cluster(&config, Some(&routing), &mut plan.notices);
+    }
 
     // Refuse the upstream if a limit is invalid or a mandatory filter cannot run. Namespace isolation then removes the
     // endpoints of denied targets. If all are denied, `denial` names the rule, for sidecars that report refused calls.

@@ -76,6 +76,7 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("service-defaults", "Outside", 12, r#"{"Outside": "deny"}"#),
     ("service-defaults", "Destination.Ports", 12, r#"{"Destination": {"Ports": [1]}}"#),
     ("service-defaults", "Destination.Direct", 12, r#"{"Destination": {"Direct": true}}"#),
+    ("service-splitter", "Connections", 13, r#"{"Connections": true}"#),
     ("network-intentions", "Name", 13, "{}"),
     ("network-intentions", "Meta", 13, "{}"),
     ("network-intentions", "Sources", 13, "{}"),

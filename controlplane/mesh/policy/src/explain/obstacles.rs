@@ -150,7 +150,7 @@ fn authorizer(mesh: &Mesh, view: &StateView<'_>, service: &ServiceName) -> Optio
     let settings = view.service_defaults(service.as_str())?.ext_authz?;
     let name = ServiceName::from(settings.service.as_str());
     let chain = mesh.chain(view, &name);
-    let mut targets = chain.value.connections.iter().flat_map(|routing| routing.all_targets());
+    let mut targets = chain.value.resolved.iter().flat_map(|routing| routing.all_targets());
     match (targets.any(|target| !mesh.endpoints(view, target).value.is_empty()), settings.fail_open) {
         (true, _) => Some(Obstacle::possible(service, format!("{name} decides too, by ExtAuthz of {service}"))),
         (false, true) => None,

@@ -172,17 +172,27 @@ pub(super) fn by_server_name(spec: &ServerNameListener, trust_domain: &str, sett
 }
 
 /// The listener of an upstream, to which the local application connects.
-pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Settings) -> Resource {
+pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let name = names::upstream_listener(&outbound.name, &outbound.bind);
     let filters = filter::outbound(outbound, trust_domain, settings);
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Outbound.into(),
         ..listener(&name, &outbound.bind, outbound.balance, filters, None)
     };
+    listener.access_log = access_log::of_listener(settings.access_log.as_ref());
+
+    // The weights of a splitter become a resource of their own, so that Envoy closes no connection when they change.
+    // Those of a resolver's backends stay in the listener, where running Envoys have them.
+    let has_splitter = !outbound.split.is_empty() && outbound.split.iter().all(|(id, _)| id.target.selection.is_none());
+    let mut resources = Vec::new();
     for chain in &mut listener.filter_chains {
         chain.metadata = outbound.detects_protocol.then(detecting);
+        if has_splitter && outbound.form != ListenerForm::BuiltInProxy {
+            resources.extend(filter::separate(chain, format!("tcp_proxy:{name}")));
+        }
     }
-    Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
+    resources.push(Resource::of(&listener));
+    resources
 }
 
 /// The metadata of a filter chain in which the built-in proxy detects the protocol.

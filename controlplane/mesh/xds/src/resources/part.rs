@@ -58,7 +58,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
 
         Part::Outbound(outbound) => {
             let settings = mesh.listener_settings(view, outbound.form);
-            Built::of([listener::outbound(outbound, domain, &settings)])
+            Built::of(listener::outbound(outbound, domain, &settings))
         }
         Part::ServerNames(spec) => {
             let settings = mesh.listener_settings(view, spec.form);

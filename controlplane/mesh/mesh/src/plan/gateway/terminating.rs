@@ -285,7 +285,7 @@ impl Planner<'_> {
     /// The connect timeout and the load balancer of the service's resolver, because the gateway chooses the instance.
     fn balancing(&self, service: &ServiceName) -> (u64, Balance, Vec<HashPolicy>) {
         let chain = self.mesh.chain(self.view, service);
-        let routing = chain.value.connections.as_deref().ok();
+        let routing = chain.value.resolved.as_deref().ok();
         let service_target =
             routing.and_then(|routing| routing.targets.iter().find(|(target, _)| target.service == *service));
         let Some((_, destination)) = service_target else {
