@@ -44,6 +44,7 @@ pub mod filter {
         pub use v3::fault::v3 as fault;
         pub use v3::grpc_http1_bridge::v3 as grpc_http1_bridge;
         pub use v3::grpc_stats::v3 as grpc_stats;
+        pub use v3::grpc_web::v3 as grpc_web;
         pub use v3::header_to_metadata::v3 as header_to_metadata;
         pub use v3::health_check::v3 as health_check;
         pub use v3::jwt_authn::v3 as jwt_authn;

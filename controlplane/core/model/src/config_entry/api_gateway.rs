@@ -6,11 +6,14 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::inline_certificate::validate_authorities;
-use super::shared::{is_host_pattern, not_one_of, validate_header_size, validate_name, validate_tls_versions};
-use super::{Entry, TlsBackend};
+use super::shared::{
+    is_default, is_host_pattern, not_one_of, validate_header_size, validate_name, validate_tls_versions,
+};
+use super::source_ranges::validate_listener;
+use super::{Entry, SourceRanges, TlsBackend};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::{DATACENTERS, GATEWAY_FIELDS};
+use crate::feature::{DATACENTERS, GATEWAY_FIELDS, TRAFFIC_FIELDS};
 use crate::intention::JwtRequirement;
 
 /// The `api-gateway` config entry. Its name is the service name of the gateway.
@@ -52,6 +55,11 @@ pub struct ApiGatewayListener {
     /// The size limit of a request's headers in KiB; by default that of the gateway, else 60.
     #[serde(rename = "MaxRequestHeadersKB", skip_serializing_if = "Option::is_none")]
     pub max_request_headers_kb: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_ranges: Option<SourceRanges>,
+    /// Translates gRPC-Web into gRPC for services with the protocol `grpc` or `http2`. Not part of Consul.
+    #[serde(rename = "GRPCWeb", skip_serializing_if = "is_default")]
+    pub grpc_web: bool,
 }
 
 /// The TLS settings of an API gateway's listener for clients outside the mesh.
@@ -125,6 +133,9 @@ impl Entry for ApiGateway {
     }
 
     fn level(&self) -> u32 {
+        if self.listeners.iter().any(|listener| listener.source_ranges.is_some() || listener.grpc_web) {
+            return TRAFFIC_FIELDS;
+        }
         let is_new = |tls: &ApiGatewayTls| !tls.server_name.is_empty() || !tls.client_ca_certificates.is_empty();
         if !self.tls_backends.is_empty() || self.listeners.iter().any(|listener| is_new(&listener.tls)) {
             return GATEWAY_FIELDS;
@@ -217,6 +228,7 @@ impl ApiGatewayListener {
         self.validate_certificates(place, faults);
         validate_header_size(&format!("{place}.MaxRequestHeadersKB"), self.max_request_headers_kb, faults);
         self.validate_tls(place, faults);
+        validate_listener(place, &self.protocol, self.source_ranges.as_ref(), self.grpc_web, faults);
     }
 
     fn validate_certificates(&self, place: &str, faults: &mut Faults) {

@@ -4,13 +4,13 @@ use std::sync::LazyLock;
 
 use serde::{Deserialize, Serialize};
 
-use super::Entry;
-use super::HeaderModifiers;
 use super::api_gateway::ResourceReference;
 use super::shared::{is_default, not_one_of, validate_name, validate_regex, validate_retry_on};
 use super::tcp_route::validate_parents;
+use super::{Entry, HeaderModifiers, RouteFault, SourceRanges, SourceRule};
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::TRAFFIC_FIELDS;
 use crate::intention::JwtRequirement;
 use crate::time::Timeout;
 
@@ -57,6 +57,10 @@ pub struct HttpRouteFilters {
     pub timeout_filter: Option<TimeoutFilter>,
     #[serde(rename = "JWT", skip_serializing_if = "Option::is_none")]
     pub jwt: Option<JwtRequirement>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_ranges: Option<SourceRanges>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fault: Option<RouteFault>,
 }
 
 /// How an `http-route` changes responses.
@@ -191,6 +195,17 @@ impl HttpRoute {
 }
 
 impl HttpRouteRule {
+    /// The filters of the rule, and those of its services.
+    pub fn all_filters(&self) -> impl Iterator<Item = &HttpRouteFilters> {
+        std::iter::once(&self.filters).chain(self.services.iter().map(|service| &service.filters))
+    }
+
+    /// The clients that may use the rule. The lists of each service apply to all its requests.
+    #[must_use]
+    pub fn sources(&self) -> SourceRule {
+        SourceRule::of(self.all_filters().flat_map(|filters| &filters.source_ranges))
+    }
+
     /// The matches that apply. A rule without any matches all requests.
     #[must_use]
     pub fn effective_matches(&self) -> &[HttpRouteMatch] {
@@ -225,10 +240,14 @@ impl Entry for HttpRoute {
     }
 
     fn has_consul_forms(&self) -> bool {
-        self.rules.iter().any(|rule| {
-            let mut filters = rule.services.iter().map(|service| &service.filters).chain([&rule.filters]);
-            rule.matches.is_empty() || filters.any(HttpRouteFilters::has_consul_forms)
-        })
+        self.rules
+            .iter()
+            .any(|rule| rule.matches.is_empty() || rule.all_filters().any(HttpRouteFilters::has_consul_forms))
+    }
+
+    fn level(&self) -> u32 {
+        let is_new = |filters: &HttpRouteFilters| filters.source_ranges.is_some() || filters.fault.is_some();
+        if self.rules.iter().flat_map(HttpRouteRule::all_filters).any(is_new) { TRAFFIC_FIELDS } else { 0 }
     }
 
     fn validate(&self, faults: &mut Faults) {
@@ -257,6 +276,12 @@ impl HttpRouteFilters {
     fn validate(&self, place: &str, faults: &mut Faults) {
         if let Some(retry) = &self.retry_filter {
             validate_retry_on(place, &retry.retry_on, faults);
+        }
+        if let Some(ranges) = &self.source_ranges {
+            ranges.validate(&format!("{place}.Filters.SourceRanges"), faults);
+        }
+        if let Some(fault) = &self.fault {
+            fault.validate(&format!("{place}.Filters.Fault"), faults);
         }
     }
 

@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::Entry;
 use super::HeaderModifiers;
 use super::shared::{is_default, validate_name, validate_tls_versions};
+use super::source_ranges::{SourceRanges, validate_listener};
 use super::upstream_config::PassiveHealthCheck;
 use crate::catalog::Meta;
 use crate::faults::Faults;
+use crate::feature::TRAFFIC_FIELDS;
 use crate::names::namespace;
 
 /// The `ingress-gateway` config entry. Its name is the service name of the gateway.
@@ -77,6 +79,11 @@ pub struct IngressListener {
     #[serde(rename = "TLS", skip_serializing_if = "Option::is_none")]
     pub tls: Option<GatewayTls>,
     pub services: Vec<IngressService>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source_ranges: Option<SourceRanges>,
+    /// Translates gRPC-Web into gRPC for services with the protocol `grpc` or `http2`. Not part of Consul.
+    #[serde(rename = "GRPCWeb", skip_serializing_if = "is_default")]
+    pub grpc_web: bool,
 }
 
 /// A service that a listener of an ingress gateway exposes.
@@ -149,6 +156,12 @@ impl Entry for IngressGateway {
         }
     }
 
+    fn level(&self) -> u32 {
+        let has_new_fields =
+            self.listeners.iter().any(|listener| listener.source_ranges.is_some() || listener.grpc_web);
+        if has_new_fields { TRAFFIC_FIELDS } else { 0 }
+    }
+
     fn validate(&self, faults: &mut Faults) {
         validate_name(&self.name, faults);
         self.tls.validate("TLS", faults);
@@ -164,6 +177,9 @@ impl Entry for IngressGateway {
                 tls.validate(&format!("Listeners[{position}].TLS"), faults);
             }
             listener.validate(self.tls.enabled, faults);
+
+            let place = format!("Listeners[{position}]");
+            validate_listener(&place, &listener.protocol, listener.source_ranges.as_ref(), listener.grpc_web, faults);
         }
     }
 }

@@ -34,6 +34,7 @@ mod service_resolver;
 mod service_router;
 mod service_splitter;
 mod shared;
+mod source_ranges;
 mod spelling;
 mod tcp_route;
 mod terminating_gateway;
@@ -109,6 +110,7 @@ pub use service_splitter::{ServiceSplitter, Split, Sticky, StickyCookie};
 pub use shared::MutualTlsMode;
 #[cfg(feature = "schema")]
 pub(crate) use shared::TLS_VERSIONS;
+pub use source_ranges::{AddressSet, SourceRanges, SourceRule};
 pub use spelling::Spelling;
 pub use tcp_route::{TcpRoute, TcpRouteService};
 pub use terminating_gateway::{LinkedService, TerminatingGateway};

@@ -132,8 +132,18 @@ impl End {
             parts.push(format!("{} %", f64::from(criteria.share) / 10_000.0));
         }
         parts.extend(self.tokens().iter().map(ToString::to_string));
+        if self.has_address_lists() {
+            parts.push("an allowed client address".to_owned());
+        }
 
         parts.join(", ")
+    }
+
+    /// Whether a gateway refuses some clients of the route by their address.
+    #[must_use]
+    pub fn has_address_lists(&self) -> bool {
+        let rule = self.table.listener.as_ref().and_then(|listener| listener.rules.get(self.position));
+        rule.is_some_and(|rule| rule.has_address_lists)
     }
 
     /// The JWTs without which a gateway refuses the requests of the route.

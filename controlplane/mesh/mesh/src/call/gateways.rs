@@ -43,12 +43,26 @@ fn add_api_gateway(router: &Router<'_>, gateway: &ApiGateway, tables: &mut Vec<T
         }
     }
 
+    for listener in gateway.listeners.iter().filter(|listener| listener.source_ranges.is_some()) {
+        note_address_lists(tables, listener.connections());
+    }
+
     // Requests for a TLS backend do not end in the HTTP tables, but continue in the tables of the backend.
     for backend in &gateway.tls_backends {
         let of_backend = of_tls_backend(router, backend, tables);
         tables.extend(of_backend);
         for listener in tables.iter_mut().filter(|table| table.is_http).filter_map(|table| table.listener.as_mut()) {
             listener.tls_backends.insert(backend.name.as_str().into());
+        }
+    }
+}
+
+/// Marks all rules for the connections with this port and server name.
+fn note_address_lists(tables: &mut [Table], connections: (u16, &str)) {
+    let listeners = tables.iter_mut().filter_map(|table| table.listener.as_mut());
+    for listener in listeners.filter(|listener| (listener.port, listener.server_name.as_str()) == connections) {
+        for rule in &mut listener.rules {
+            rule.has_address_lists = true;
         }
     }
 }
@@ -86,10 +100,12 @@ fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -
             };
 
             // The table inherits the services and JWT requirements of the rules that lead to the backend.
-            let mut rule = GatewayRule { services: BTreeSet::from([name]), tokens: Vec::new() };
+            let mut rule =
+                GatewayRule { services: BTreeSet::from([name]), tokens: Vec::new(), has_address_lists: false };
             for (origin, _) in listener.rules.iter().zip(&routing.routes).filter(|(_, route)| leads_there(route)) {
                 rule.services.extend(origin.services.iter().cloned());
                 rule.tokens.extend(origin.tokens.iter().cloned());
+                rule.has_address_lists |= origin.has_address_lists;
             }
             let rules = vec![rule; table.routing.routes.len()];
             table.listener = table.listener.map(|base| Listener { host: listener.host.clone(), rules, ..base });
@@ -127,6 +143,9 @@ fn of_ingress(router: &Router<'_>, gateway: &IngressGateway) -> Vec<Table> {
             table.listener = table.listener.map(|base| Listener { is_https, named_hosts: ingress.hosts, ..base });
             tables.push(table);
         }
+        if listener.source_ranges.is_some() {
+            note_address_lists(&mut tables, (listener.port, hosts::ANY));
+        }
     }
     tables
 }
@@ -141,7 +160,8 @@ fn of_service(
 ) -> Option<Table> {
     gateway::check_protocol(router.view, service, is_http).ok()?;
     let routing = router.routing(service, is_http).ok()?;
-    let rule = GatewayRule { services: BTreeSet::from([service.clone()]), tokens: Vec::new() };
+    let rule =
+        GatewayRule { services: BTreeSet::from([service.clone()]), tokens: Vec::new(), has_address_lists: false };
     let listener = Listener {
         port,
         is_https: false,
@@ -163,7 +183,11 @@ fn of_http_listeners(router: &Router<'_>, listeners: &[BoundListener<'_>]) -> Ve
         for route in routes.iter().filter_map(|route| route.document::<HttpRoute>()) {
             for (position, rule) in route.rules.iter().enumerate() {
                 let services = rule.services.iter().map(|service| service.name.as_str().into()).collect();
-                let origin = GatewayRule { services, tokens: TokenRequirement::of_rule(listener, rule) };
+                let origin = GatewayRule {
+                    services,
+                    tokens: TokenRequirement::of_rule(listener, rule),
+                    has_address_lists: !rule.sources().is_open(),
+                };
                 for matcher in rule.effective_matches() {
                     let routing = of_match(router, route, position, rule, matcher);
                     for host in gateway::domains(listener, route) {

@@ -44,6 +44,8 @@ pub struct GatewayRule {
     pub services: BTreeSet<ServiceName>,
     /// The JWTs that the gateway requires.
     pub tokens: Vec<TokenRequirement>,
+    /// Whether the rule or its listener refuses some clients by their address.
+    pub has_address_lists: bool,
 }
 
 /// The place of a [`Disposition`] in its route.

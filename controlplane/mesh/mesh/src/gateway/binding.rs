@@ -86,10 +86,12 @@ pub(super) fn accepted(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway, 
     routes.into_iter().map(|route| route.value).collect()
 }
 
-/// Whether a route is bound even if it is not accepted. Otherwise a route without a JWT would get the requests for which
-/// this one requires a JWT.
+/// Whether a route is bound even if it is not accepted. Otherwise an open route would get the requests for which
+/// this one requires a JWT or an address.
 pub(crate) fn stays_bound(route: &ConfigEntry) -> bool {
-    required_tokens(route).any(|required| !required.providers.is_empty())
+    let mut rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
+    rules.any(|rule| rule.all_filters().any(|filters| filters.source_ranges.is_some()))
+        || required_tokens(route).any(|required| !required.providers.is_empty())
 }
 
 /// The JWT filters of an `http-route`.

@@ -87,7 +87,7 @@ pub fn unenforceable(entry: &ConfigEntry) -> Faults {
                 }
             }
         }
-        ConfigEntry::HttpRoute(route) => check_jwt_matches(route, &mut faults),
+        ConfigEntry::HttpRoute(route) => check_restricted_matches(route, &mut faults),
         ConfigEntry::JwtProvider(provider) => {
             let remote = provider.key_set.as_ref().and_then(|keys| keys.remote.as_ref());
             if let Some(Err(reason)) = remote.map(check_issuer) {
@@ -264,9 +264,9 @@ fn check_ciphers(place: &str, names: &[String], faults: &mut Faults) {
     }
 }
 
-/// Checks the matches of the rules that require a JWT. Without such a match, a later rule would get its requests.
-fn check_jwt_matches(route: &HttpRoute, faults: &mut Faults) {
-    for (position, rule) in route.rules.iter().enumerate().filter(|(_, rule)| http_route::has_jwt(rule)) {
+/// Checks the matches of the rules that refuse some clients. Without such a match, a later rule would get its requests.
+fn check_restricted_matches(route: &HttpRoute, faults: &mut Faults) {
+    for (position, rule) in route.rules.iter().enumerate().filter(|(_, rule)| http_route::is_restricted(rule)) {
         for (at, route_match) in rule.matches.iter().enumerate() {
             if let Err(reason) = http_route::criteria(route_match) {
                 faults.add(format!("Rules[{position}].Matches[{at}]"), format!("is invalid: {reason}"));

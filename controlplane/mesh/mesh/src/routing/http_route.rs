@@ -10,8 +10,8 @@ use weft_model::{Timeout, re2};
 
 use super::compile::shares;
 use super::{
-    Action, Criteria, Forward, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries, Rewrite,
-    Route, Routing, Timeouts, ValueCriterion,
+    Action, Criteria, Fault, Forward, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries,
+    Rewrite, Route, Routing, Timeouts, ValueCriterion,
 };
 use crate::defaults::Defaults;
 use crate::request::header_name;
@@ -33,8 +33,8 @@ pub(crate) fn precedence(route_match: &HttpRouteMatch, defaults: Defaults) -> im
 /// The routes for one match of a rule. `services` are those of the rule that can be called, with their routing. `ignored`
 /// gets the reason for each setting without effect.
 ///
-/// A rule without a callable service answers with status 500. An invalid match gets no route, unless the rule requires
-/// a JWT: then it answers with status 500 too.
+/// A rule without a callable service answers with status 500. An invalid match gets no route, unless the rule refuses
+/// some clients: then it answers with status 500 too.
 pub(crate) fn routes(
     name: &str,
     rule: &HttpRouteRule,
@@ -49,8 +49,8 @@ pub(crate) fn routes(
 
     let criteria = match criteria(route_match) {
         Ok(criteria) => criteria,
-        // A later rule would forward the requests of this match without a JWT.
-        Err(why) if has_jwt(rule) => {
+        // A later rule would forward the requests of this match for all clients.
+        Err(why) if is_restricted(rule) => {
             ignored.push(format!("{why}; all requests that the match could mean get status 500"));
             let of_path = criteria(&HttpRouteMatch { path: route_match.path.clone(), ..HttpRouteMatch::default() });
             return vec![route(of_path.unwrap_or_else(|_| Criteria::any()), error("the route has an invalid match\n"))];
@@ -100,9 +100,9 @@ pub(crate) fn routes(
     routes
 }
 
-/// Whether a rule or one of its services requires a JWT.
-pub(crate) fn has_jwt(rule: &HttpRouteRule) -> bool {
-    rule.filters.jwt.is_some() || rule.services.iter().any(|service| service.filters.jwt.is_some())
+/// Whether a rule or one of its services requires a JWT or has address lists.
+pub(crate) fn is_restricted(rule: &HttpRouteRule) -> bool {
+    rule.all_filters().any(|filters| filters.jwt.is_some() || filters.source_ranges.is_some())
 }
 
 /// The routes of a service for requests that no route of its router matches.
@@ -171,7 +171,7 @@ fn forward(
         hash: hashed.map(|forward| forward.hash.clone()).unwrap_or_default(),
         is_sticky: parts.iter().any(|(_, forward)| forward.is_sticky),
         mirrors: if let [(_, only)] = parts { only.mirrors.clone() } else { Vec::new() },
-        fault: None,
+        fault: filters.fault.as_ref().map(Fault::of),
     };
     forward.with_merged_headers()
 }
@@ -190,7 +190,15 @@ fn filters(
             filters.url_rewrite = of_service.url_rewrite.or(filters.url_rewrite);
             filters.retry_filter = of_service.retry_filter.or(filters.retry_filter);
             filters.timeout_filter = of_service.timeout_filter.or(filters.timeout_filter);
+            filters.fault = of_service.fault.or(filters.fault);
             continue;
+        }
+
+        if of_service.fault.is_some() {
+            ignored.push(format!(
+                "the Fault of the service {} has no effect: move it to the Filters of the rule",
+                service.name
+            ));
         }
 
         if let Some(timeouts) = of_service.timeout_filter {

@@ -192,6 +192,9 @@ impl<'a> Explainer<'a> {
         }
 
         let rule = self.table.listener.as_ref()?.rules.get(position)?;
+        if rule.has_address_lists {
+            return Some(Obstacle::possible(from, format!("{from} accepts only some client addresses for this call")));
+        }
         (!rule.tokens.is_empty())
             .then(|| Obstacle::possible(from, format!("the route {name} of {from} requires a JWT")))
     }

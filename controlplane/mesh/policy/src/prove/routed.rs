@@ -229,7 +229,10 @@ impl<'a> Routed<'a> {
             return Ok(Found::Example(Box::new(example)));
         }
 
-        // A gateway can still refuse a request that lacks a JWT.
+        // A gateway can still refuse a request for its client's address, or because it lacks a JWT.
+        if action == Action::Deny && end.has_address_lists() {
+            return Ok(doubt("need a client address that the gateway allows".to_owned()));
+        }
         if action == Action::Deny
             && let Some(required) = end.tokens().first()
         {

@@ -252,7 +252,8 @@ impl RouteRegexRewrite {
 }
 
 impl RouteFault {
-    fn validate(&self, place: &str, faults: &mut Faults) {
+    /// Adds a fault for each invalid field. `place` is the path of this block in its document.
+    pub fn validate(&self, place: &str, faults: &mut Faults) {
         if self.delay.is_none() && self.abort.is_none() {
             faults.add(place, "should contain Delay or Abort");
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::config_entry::{
-    ApiGateway, ApiGatewayPolicy, BUILTIN_CA, FileSystemCertificate, Kind, ResourceReference, TcpRoute,
+    ApiGateway, ApiGatewayPolicy, BUILTIN_CA, FileSystemCertificate, Kind, ResourceReference, SourceRule, TcpRoute,
     TcpRouteService, TlsDirection,
 };
 use weft_model::discovery_chain::digest;
@@ -79,12 +79,14 @@ fn add_port(
         let server_names = if name == hosts::ANY { Vec::new() } else { vec![name.to_owned()] };
         // The name of a route table appears in the names of statistics, where dots are separators.
         let table = if server_names.is_empty() { port.to_string() } else { format!("{port}_{}", digest(name)) };
+        // The listeners share their connections, so a client has to pass the lists of all.
+        let sources = SourceRule::of(listeners.iter().flat_map(|bound| &bound.listener.source_ranges));
         match chain(edge, about, table, listeners, routes, choices) {
-            Ok((tls, traffic)) => chains.push(EdgeChain { server_names, tls, traffic }),
+            Ok((tls, traffic)) => chains.push(EdgeChain { server_names, tls, traffic, sources }),
             // Add a chain without upstreams, so that a listener with a wider name does not get these connections.
             Err(why) if has_server_names => {
                 edge.plan.notice(about, format!("{why}; the connections for {name} are closed"));
-                chains.push(EdgeChain { server_names, tls: None, traffic: EdgeTraffic::Split(Vec::new()) });
+                chains.push(EdgeChain { server_names, tls: None, traffic: EdgeTraffic::Split(Vec::new()), sources });
             }
             Err(why) => edge.plan.notice(about, format!("{why}; the port is closed")),
         }
@@ -137,6 +139,7 @@ fn chain(
         let gateway_limit = http.limits.request_headers_kb;
         let limits = listeners.iter().map(|bound| bound.listener.max_request_headers_kb.or(gateway_limit));
         http.limits = http.limits.with_lowest(limits);
+        http.has_grpc_web = listeners.iter().any(|bound| bound.listener.grpc_web);
     }
     Ok((tls(edge, about, listeners, host_names), traffic))
 }

@@ -65,10 +65,17 @@ fn router_group(edge: &mut Edge<'_>, listener: &ApiGatewayListener, rule: &HttpR
     let [service] = &rule.services[..] else { return None };
     let router = edge.view.document::<ServiceRouter>(&service.name)?;
     let hosts = router.routes.iter().flat_map(named_hosts).collect();
-    let mut group = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?.routes();
+    let upstream = edge.upstream(&service.name.as_str().into(), true, Map::new()).ok()?;
+    let mut group = upstream.routes();
     // The last route matches all requests, which would not reach the next rule.
     group.routes.pop();
-    Some(RouteGroup { tokens: TokenRequirement::of_rule(listener, rule), hosts, ..group })
+    Some(RouteGroup {
+        tokens: TokenRequirement::of_rule(listener, rule),
+        sources: rule.sources(),
+        translates_grpc_web: listener.grpc_web && upstream.speaks_http2(),
+        hosts,
+        ..group
+    })
 }
 
 /// The hosts that the route of a `service-router` matches.
@@ -117,6 +124,8 @@ fn group(
         routes,
         clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
         tokens: TokenRequirement::of_rule(listener, rule),
+        sources: rule.sources(),
+        translates_grpc_web: listener.grpc_web && upstreams.iter().all(|(_, upstream)| upstream.speaks_http2()),
         hosts: [hosts::ANY.to_owned()].into(),
     }
 }

@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
-use weft_model::config_entry::{Protocol, TcpRouteService, TlsBackend, TlsDirection};
+use weft_model::config_entry::{Protocol, SourceRule, TcpRouteService, TlsBackend, TlsDirection};
 use weft_model::discovery_chain::Target;
 use weft_state::StateView;
 
 use super::addresses::distinct;
 use super::misdirected::{self, Tables};
 use super::{
-    EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress, GatewayPart,
-    LeafRequest, ProxyHeader, RouteGroup, SecretRef, SharedHost, TlsBackendCluster, VirtualHost,
+    ClientAddress, EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress,
+    GatewayPart, LeafRequest, ProxyHeader, RouteGroup, SecretRef, SharedHost, TlsBackendCluster, VirtualHost,
 };
 use crate::address::Bind;
 use crate::defaults::Defaults;
@@ -45,6 +45,7 @@ pub(super) struct Edge<'a> {
     /// The route tables, which become parts of the plan once all listeners are known.
     tables: Tables,
     trusted_hops: u32,
+    client_address: ClientAddress,
     proxy_header: ProxyHeader,
 }
 
@@ -65,9 +66,12 @@ impl<'a> Edge<'a> {
         let config = Opaque::new(&gateway.about, [&gateway.config]);
 
         // The default is one trusted hop with `ConsulDefaults`, and otherwise none.
-        let trusted_hops = config
-            .small("xff_num_trusted_hops", &mut plan.notices)
-            .unwrap_or_else(|| Defaults::of(view).are_consuls().into());
+        let declared_hops = config.small("xff_num_trusted_hops", &mut plan.notices);
+        let trusted_hops: u32 = declared_hops.unwrap_or_else(|| Defaults::of(view).are_consuls().into());
+        // A hop that nobody has declared may not exist, and clients could then name any address.
+        let is_assumed = declared_hops.is_none() && trusted_hops > 0;
+        let client_address = if is_assumed { ClientAddress::Connection } else { ClientAddress::Forwarded };
+
         let has_proxy_protocol = config.flag("proxy_protocol", &mut plan.notices).unwrap_or_default();
         let proxy_header = if has_proxy_protocol { ProxyHeader::Required } else { ProxyHeader::Absent };
 
@@ -93,6 +97,7 @@ impl<'a> Edge<'a> {
             certified: None,
             tables: Tables::new(),
             trusted_hops,
+            client_address,
             proxy_header,
         }
     }
@@ -207,6 +212,7 @@ impl<'a> Edge<'a> {
             is_for_built_in_proxy,
             default_timeout: DefaultTimeout::of(self.view),
             retries_connects: crate::settings::retries_connects(self.view),
+            client_address: self.client_address,
             ..host
         }
     }
@@ -227,6 +233,8 @@ impl<'a> Edge<'a> {
             keeps_header_case,
             limits: self.gateway.limits,
             trusted_hops: self.trusted_hops,
+            client_address: self.client_address,
+            has_grpc_web: false,
             extensions: filters.http.clone(),
             connection_filters: filters.of_connections(Protocol::Http),
             logs: filters.logs.clone(),
@@ -284,7 +292,7 @@ impl<'a> Edge<'a> {
         for bind in free.filter_map(|address| address.bind().ok()) {
             let ready = respond(PathCriterion::Exact("/ready".to_owned()), 200, "LIVE\n", Vec::new());
             let traffic = self.http("ready".to_owned(), vec![any_host("ready", ready)]);
-            let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic };
+            let chain = EdgeChain { server_names: Vec::new(), tls: None, traffic, sources: SourceRule::default() };
             self.add_listener("ready", bind, &[chain]);
         }
 
@@ -306,6 +314,11 @@ impl Upstream {
                 table.routing.targets.keys().map(|target| (target.clone(), table.cluster(target))).collect();
         }
         group
+    }
+
+    /// Whether gRPC calls can reach the service.
+    pub(super) fn speaks_http2(&self) -> bool {
+        matches!(self.outbound.protocol, Protocol::Grpc | Protocol::Http2)
     }
 
     pub(super) fn is_grpc(&self) -> bool {

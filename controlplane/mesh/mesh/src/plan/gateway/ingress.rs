@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 use weft_model::ServiceName;
 use weft_model::config_entry::{
-    GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, TlsDirection,
+    GatewaySds, GatewayTls, IngressGateway, IngressLimits, IngressListener, IngressService, SourceRule, TlsDirection,
 };
 use weft_model::names::{ALL, namespace};
 use weft_state::StateView;
@@ -66,7 +66,7 @@ impl Listener<'_> {
         let chain = edge.upstream(&service.name.as_str().into(), false, self.limits(&service.name, service)).and_then(
             |upstream| {
                 let tls = self.own_tls(edge, service)?.or_else(|| self.tls(edge));
-                Ok(EdgeChain { server_names: Vec::new(), tls, traffic: EdgeTraffic::Tcp(upstream.outbound) })
+                Ok(self.chain(Vec::new(), tls, EdgeTraffic::Tcp(upstream.outbound)))
             },
         );
         match chain {
@@ -97,7 +97,7 @@ impl Listener<'_> {
                 Ok((host, tls)) => {
                     let server_names = host.domains.clone();
                     let table = format!("{}_{name}", spec.port);
-                    chains.push(EdgeChain { server_names, tls, traffic: edge.http(table, vec![host]) });
+                    chains.push(self.chain(server_names, tls, edge.http(table, vec![host])));
                 }
                 Err(why) => edge.plan.notice(&self.about, format!("{why}; {name} is not exposed")),
             }
@@ -110,10 +110,18 @@ impl Listener<'_> {
                 hosts.push(edge::any_host("unknown host", self.not_found()));
             }
             let traffic = edge.http(spec.port.to_string(), hosts);
-            chains.push(EdgeChain { server_names: Vec::new(), tls, traffic });
+            chains.push(self.chain(Vec::new(), tls, traffic));
         }
 
         edge.listen(&spec.protocol, spec.port, &chains);
+    }
+
+    /// A filter chain with the settings that all chains of the listener have.
+    fn chain(&self, server_names: Vec<String>, tls: Option<EdgeTls>, mut traffic: EdgeTraffic) -> EdgeChain {
+        if let EdgeTraffic::Http(http) = &mut traffic {
+            http.has_grpc_web = self.spec.grpc_web;
+        }
+        EdgeChain { server_names, tls, traffic, sources: SourceRule::of(&self.spec.source_ranges) }
     }
 
     /// The virtual host of a service. `service` is its item in the listener, which may be the wildcard.
@@ -152,7 +160,9 @@ impl Listener<'_> {
             return Err("the service has no valid host that no other service has: set Hosts".to_owned());
         }
 
-        let mut groups = vec![edge.upstream(name, true, self.limits(name.as_str(), service))?.routes()];
+        let upstream = edge.upstream(name, true, self.limits(name.as_str(), service))?;
+        let translates_grpc_web = self.spec.grpc_web && upstream.speaks_http2();
+        let mut groups = vec![RouteGroup { translates_grpc_web, ..upstream.routes() }];
         // Requests whose host names another namespace get status 404. In a cluster upgraded from a version without
         // namespaces, `any_caller` is not `ALL` until one is used, so its routes stay the same.
         if written.is_empty() && name.is_in_default() && edge.view.any_caller() == ALL {

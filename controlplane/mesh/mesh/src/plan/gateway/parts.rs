@@ -6,12 +6,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use weft_model::ServiceName;
-use weft_model::config_entry::Protocol;
+use weft_model::config_entry::{Protocol, SourceRule};
 use weft_model::discovery_chain::Target;
 
 use super::TokenRequirement;
 use crate::address::Bind;
 use crate::authz::Expr;
+use crate::gateway::hosts;
 use crate::plan::{
     Cluster, ClusterId, ConnectionFilter, ExtensionFilterRef, Inbound, ListenerForm, ListenerLimits, OtlpLog, Outbound,
     Tokens, Tracing,
@@ -88,6 +89,18 @@ pub struct EdgeChain {
     pub server_names: Vec<String>,
     pub tls: Option<EdgeTls>,
     pub traffic: EdgeTraffic,
+    /// The clients that may use the chain.
+    pub sources: SourceRule,
+}
+
+/// The address that stands for the client of a request in address lists.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum ClientAddress {
+    /// The one that trusted proxies have named in `x-forwarded-for`, or else that of the connection.
+    #[default]
+    Forwarded,
+    /// That of the connection, or of its PROXY header.
+    Connection,
 }
 
 /// What a gateway does with the connections of a filter chain.
@@ -113,6 +126,9 @@ pub struct EdgeHttp {
     pub limits: ListenerLimits,
     /// The number of proxies before the gateway whose `x-forwarded-` headers are believed.
     pub trusted_hops: u32,
+    pub client_address: ClientAddress,
+    /// Whether routes may translate gRPC-Web.
+    pub has_grpc_web: bool,
     /// The HTTP filters of the gateway's own service.
     pub extensions: Vec<ExtensionFilterRef>,
     pub connection_filters: Vec<ConnectionFilter>,
@@ -163,6 +179,7 @@ pub struct VirtualHost {
     pub is_for_built_in_proxy: bool,
     pub default_timeout: DefaultTimeout,
     pub retries_connects: bool,
+    pub client_address: ClientAddress,
     /// The routes in matching order.
     pub groups: Vec<RouteGroup>,
 }
@@ -175,6 +192,9 @@ pub struct RouteGroup {
     pub clusters: BTreeMap<Target, ClusterId>,
     /// The requirements that a request has to meet, all of them.
     pub tokens: Vec<TokenRequirement>,
+    /// The clients that may use the routes.
+    pub sources: SourceRule,
+    pub translates_grpc_web: bool,
     /// The hosts that the routes are meant for, within the domains of their virtual host: `*`, unless they match hosts
     /// themselves. Empty for the gateway's own answers.
     pub(super) hosts: BTreeSet<String>,
@@ -285,20 +305,24 @@ impl PartialOrd for SharedHost {
 }
 
 impl VirtualHost {
-    /// The domains with a dot at the end, if a route requires a JWT. Applications take both forms for one host, so the
+    /// The domains with a dot at the end, if a route refuses some clients. Applications take both forms for one host, so the
     /// second must not lead to the routes for all other hosts.
     pub fn absolute_domains(&self) -> impl Iterator<Item = String> {
-        let has_tokens = self.groups.iter().any(|group| !group.tokens.is_empty());
-        self.domains.iter().filter(move |name| has_tokens && !name.ends_with(['*', ']'])).map(|name| format!("{name}."))
+        let is_restricted = self.groups.iter().any(|group| !group.tokens.is_empty() || !group.sources.is_open());
+        self.domains
+            .iter()
+            .filter(move |name| is_restricted && !name.ends_with(['*', ']']))
+            .map(|name| format!("{name}."))
     }
 
     /// The condition that a request has to meet in one of the groups; `None` if all requests pass.
     ///
     /// Where the groups require different JWTs, an ambiguous path could choose one group at the gateway and mean the path of
-    /// another to the application. All groups refuse such a path.
+    /// another to the application. All groups refuse such a path. So does a group that could bypass the address lists of another.
     #[must_use]
     pub fn condition(&self, group: &RouteGroup) -> Option<Expr> {
-        let guard = self.groups.iter().any(|other| other.tokens != group.tokens).then(crate::authz::plain_path);
+        let needs_guard = self.groups.iter().any(|other| other.tokens != group.tokens || group.could_bypass(other));
+        let guard = needs_guard.then(crate::authz::plain_path);
         guard.into_iter().chain(group.token_condition()).reduce(|guard, tokens| Expr::All(vec![guard, tokens]))
     }
 }
@@ -306,7 +330,22 @@ impl VirtualHost {
 impl RouteGroup {
     /// Routes that call no service.
     pub(super) fn without_clusters(routes: Vec<Route>) -> Self {
-        Self { protocol: Protocol::Http, routes, clusters: BTreeMap::new(), tokens: Vec::new(), hosts: BTreeSet::new() }
+        Self {
+            protocol: Protocol::Http,
+            routes,
+            clusters: BTreeMap::new(),
+            tokens: Vec::new(),
+            sources: SourceRule::default(),
+            translates_grpc_web: false,
+            hosts: BTreeSet::new(),
+        }
+    }
+
+    /// Whether the other group has address lists that this one lacks, for a host that both serve.
+    fn could_bypass(&self, other: &Self) -> bool {
+        let is_shared =
+            |host: &String| other.hosts.iter().any(|named| hosts::matches(host, named) || hosts::matches(named, host));
+        !other.sources.is_open() && other.sources != self.sources && self.hosts.iter().any(is_shared)
     }
 
     /// The providers whose JWTs the routes verify.

@@ -12,7 +12,7 @@ use weft_proto::envoy::filter::network::http_connection_manager::http_connection
     CodecType, ForwardClientCertDetails, PathWithEscapedSlashesAction, RouteSpecifier, ServerHeaderTransformation,
     SetCurrentClientCertDetails, Tracing, UpgradeConfig,
 };
-use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnectionManager, Rds};
+use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnectionManager, HttpFilter, Rds};
 use weft_proto::envoy::matcher::StringMatcher;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
@@ -95,7 +95,10 @@ pub(super) fn exposed(name: &str, spec: &ExposedPort, settings: &Settings) -> An
 
 /// The HTTP connection manager of an ingress or API gateway. Its clients are outside the mesh: it normalizes their paths
 /// before it routes, and trusts only the headers of the hops that the user names.
-pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
+pub(super) fn edge(spec: &EdgeHttp, first: Option<HttpFilter>, settings: &Settings) -> Any {
+    let mut manager = common(Listener::Edge(spec), &spec.routes, settings);
+    manager.http_filters.splice(..0, first);
+
     let rules = &settings.http;
     // A client could set a header of the authorization service by a name with underscores.
     let has_authorizer = spec.extensions.iter().any(|filter| filter.kind == ExtensionKind::Authorizer);
@@ -114,7 +117,7 @@ pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Any {
         merge_slashes: rules.merge_slashes,
         path_with_escaped_slashes_action: escaped_slashes(rules.escaped_slashes).into(),
         early_header_mutation_extensions: vec![drop_headers(None)],
-        ..common(Listener::Edge(spec), &spec.routes, settings)
+        ..manager
     })
 }
 

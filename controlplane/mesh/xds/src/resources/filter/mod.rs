@@ -9,6 +9,7 @@ pub(super) mod fault;
 mod grant;
 mod grpc_http1_bridge;
 mod grpc_stats;
+pub(super) mod grpc_web;
 mod hcm;
 pub(super) mod jwt_authn;
 pub(super) mod local_ratelimit;
@@ -110,10 +111,11 @@ pub(super) fn protects(filter: &HttpFilter) -> bool {
 }
 
 /// The HTTP filters after the extensions of the user, in order. The router must be the last filter.
-fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 5] {
+fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 6] {
     let grpc_stats: Configure = if counts_grpc_methods { grpc_stats::by_method } else { grpc_stats::by_cluster };
     [
         (websocket::NAME, websocket::config),
+        (grpc_web::NAME, grpc_web::config),
         (fault::NAME, fault::config),
         (grpc_http1_bridge::NAME, grpc_http1_bridge::config),
         (grpc_stats::NAME, grpc_stats),
@@ -201,9 +203,9 @@ pub(super) fn exposed(name: &str, spec: &ExposedPort, settings: &Settings) -> Ve
     vec![network(hcm::NAME, hcm::exposed(name, spec, settings))]
 }
 
-/// The network filters of an HTTP listener of an ingress or API gateway.
-pub(super) fn edge(spec: &EdgeHttp, settings: &Settings) -> Vec<Filter> {
-    connection::before(&spec.connection_filters, network(hcm::NAME, hcm::edge(spec, settings)))
+/// The network filters of an HTTP listener of an ingress or API gateway. `first` precedes all other HTTP filters.
+pub(super) fn edge(spec: &EdgeHttp, first: Option<HttpFilter>, settings: &Settings) -> Vec<Filter> {
+    connection::before(&spec.connection_filters, network(hcm::NAME, hcm::edge(spec, first, settings)))
 }
 
 /// The HTTP filters of a listener, in the order in which they process requests.
@@ -217,8 +219,8 @@ fn http_filters(listener: &Listener<'_>, settings: &Settings) -> Vec<HttpFilter>
                 ..ExtensionConfigSource::default()
             }),
         };
-        // Routes of an API gateway turn this filter on, so that settings which Envoy rejects affect no other route.
-        let disabled = matches!(listener, Listener::Edge(_)) && *name == jwt_authn::NAME;
+        // Routes of a gateway turn these filters on, so that they, and settings which Envoy rejects, affect no other route.
+        let disabled = matches!(listener, Listener::Edge(_)) && [jwt_authn::NAME, grpc_web::NAME].contains(name);
         Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
     let first = BEFORE_EXTENSIONS.iter();

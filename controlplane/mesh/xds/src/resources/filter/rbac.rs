@@ -3,17 +3,18 @@
 //! The rules of an HTTP service are part of its routes, so that a change of intentions applies to the next request of
 //! every open connection. The HTTP filter itself denies all requests, in case a route has no rules.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
-use weft_mesh::plan::ListenerForm;
+use weft_mesh::plan::{ClientAddress, ListenerForm};
 use weft_mesh::revoked::{Revoked, RevokedSearch};
+use weft_model::config_entry::{AddressSet, SourceRule};
 use weft_model::intention::{self, RequiredClaim};
 use weft_model::revocation::Holder;
 use weft_names::holder::{LUA_MATCHER, SHORT_LENGTH};
-use weft_names::spiffe;
-use weft_proto::envoy::core::DataSource;
+use weft_names::{Network, spiffe};
 use weft_proto::envoy::core::data_source::Specifier;
+use weft_proto::envoy::core::{CidrRange, DataSource};
 use weft_proto::envoy::extension::lua_matcher::Lua;
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
@@ -38,12 +39,13 @@ pub(in crate::resources) const NETWORK: &str = "envoy.filters.network.rbac";
 const LAYER4: &str = "consul-intentions-layer4";
 const LAYER7: &str = "consul-intentions-layer7";
 const SEVERAL_DOMAINS: &str = "several-trust-domains";
+const SOURCES: &str = "source-ranges";
 const REVOKED: &str = "revoked";
 
 /// The RBAC filter for HTTP, which denies requests whose route has no authorization rules.
 pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
     if matches!(listener, Listener::Edge(spec) if spec.has_tokens) {
-        // On an API gateway, only routes that require a JWT have rules.
+        // On an API gateway, only routes that require a JWT or an address have rules.
         return Some(FilterSettings::Fixed(any(&http::rbac::Rbac::default())));
     }
     matches!(listener, Listener::Inbound(_)).then(|| FilterSettings::Fixed(nobody()))
@@ -77,9 +79,53 @@ pub(in crate::resources) fn http_rules(
     any(&http::rbac::RbacPerRoute { rbac: Some(rbac) })
 }
 
-/// The rule of an API gateway's route: it allows the requests that meet the condition, from any client.
-pub(in crate::resources) fn of_route(condition: &Expr) -> Any {
-    allowing("jwt", of_any_client(condition))
+/// The rule of an API gateway's route: it allows the requests that meet the condition, from the clients that pass `sources`.
+pub(in crate::resources) fn of_route(
+    condition: Option<&Expr>,
+    sources: &SourceRule,
+    address: ClientAddress,
+) -> Option<Any> {
+    if sources.is_open() {
+        return condition.map(|condition| allowing("jwt", of_any_client(condition)));
+    }
+    Some(allowing(SOURCES, of_clients(condition.unwrap_or(&Expr::Always(true)), sources, address)))
+}
+
+/// The rules that allow everything to the clients that pass address lists.
+pub(in crate::resources) fn of_sources(sources: &SourceRule, address: ClientAddress) -> Rbac {
+    let policy = of_clients(&Expr::Always(true), sources, address);
+    Rbac { action: Action::Allow.into(), policies: HashMap::from([(SOURCES.to_owned(), policy)]), ..Rbac::default() }
+}
+
+fn of_clients(condition: &Expr, sources: &SourceRule, address: ClientAddress) -> Policy {
+    if sources.is_closed() {
+        return of_any_client(&Expr::Always(false));
+    }
+
+    // Only `source_ip` follows the PROXY protocol and ignores `x-forwarded-for`.
+    #[allow(deprecated)]
+    let of_client = match address {
+        ClientAddress::Forwarded => principal::Identifier::RemoteIp,
+        ClientAddress::Connection => principal::Identifier::SourceIp,
+    };
+    let all = [within(&sources.client, of_client), within(&sources.direct, principal::Identifier::DirectRemoteIp)];
+    Policy { principals: vec![all_of(all.concat())], ..of_any_client(condition) }
+}
+
+/// The conditions that one kind of address has to meet, all of them.
+fn within(set: &AddressSet, kind: fn(CidrRange) -> principal::Identifier) -> Vec<Principal> {
+    let in_any = |networks: &BTreeSet<Network>| {
+        any_of(networks.iter().map(matcher::cidr_range).map(kind).map(identified).collect())
+    };
+
+    let mut conditions = Vec::new();
+    if !set.is_open() {
+        conditions.push(in_any(&set.allowed()));
+    }
+    if !set.denied().is_empty() {
+        conditions.push(identified(principal::Identifier::NotId(Box::new(in_any(set.denied())))));
+    }
+    conditions
 }
 
 /// The rule that allows the requests that meet the condition, from callers whose SPIFFE ID matches one of the patterns.

@@ -8,6 +8,7 @@ use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::listener::proxy_protocol::ProxyProtocol;
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
 
+use super::source_ranges;
 use crate::resources::common::{bind_address, marked};
 use crate::resources::listener::tls_inspector;
 use crate::resources::{access_log, filter, tls};
@@ -19,19 +20,24 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
     let mut filter_chains = Vec::new();
     let mut resources = Vec::new();
     for chain in &spec.chains {
-        let mut built = filter_chain(chain, trust_domain, settings);
-
-        // Weights become a resource of their own, so that Envoy closes no connection when they change.
+        let name = format!("{}/{}", spec.name, chain.server_names.join(","));
         let has_weights = match &chain.traffic {
             EdgeTraffic::Tcp(outbound) => !outbound.split.is_empty(),
             EdgeTraffic::Split(_) => true,
-            EdgeTraffic::Http(_) => false,
+            EdgeTraffic::Http(http) => {
+                let first = source_ranges::of_requests(&chain.sources, http, &name, &mut resources);
+                filter_chains.push(filter_chain(chain, filter::edge(http, first, settings)));
+                continue;
+            }
         };
-        // The built-in proxy closes no connection when its listener changes.
-        if has_weights && spec.form != ListenerForm::BuiltInProxy {
-            resources.extend(filter::separate(&mut built, format!("{}/{}", spec.name, chain.server_names.join(","))));
+
+        // Weights become a resource of their own, so that Envoy closes no connection when they change. The built-in proxy
+        // closes none when its listener changes.
+        let mut built = filter_chain(chain, filters(&chain.traffic, trust_domain, settings));
+        if has_weights && spec.form != ListenerForm::BuiltInProxy && !chain.sources.is_closed() {
+            resources.extend(filter::separate(&mut built, name));
         }
-        filter_chains.push(built);
+        filter_chains.extend(source_ranges::of_connections(&chain.sources, spec.form, built));
     }
 
     let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
@@ -49,11 +55,11 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
     resources
 }
 
-fn filter_chain(chain: &EdgeChain, trust_domain: &str, settings: &Settings) -> FilterChain {
+fn filter_chain(chain: &EdgeChain, filters: Vec<Filter>) -> FilterChain {
     FilterChain {
         filter_chain_match: (!chain.server_names.is_empty())
             .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
-        filters: filters(&chain.traffic, trust_domain, settings),
+        filters,
         transport_socket: chain.tls.as_ref().map(|spec| tls::edge(spec, matches!(chain.traffic, EdgeTraffic::Http(_)))),
         ..FilterChain::default()
     }
@@ -63,7 +69,7 @@ pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Sett
     match traffic {
         EdgeTraffic::Tcp(outbound) => filter::outbound(outbound, trust_domain, settings),
         EdgeTraffic::Split(legs) => filter::split(legs, trust_domain, settings),
-        EdgeTraffic::Http(http) => filter::edge(http, settings),
+        EdgeTraffic::Http(http) => filter::edge(http, None, settings),
     }
 }
 

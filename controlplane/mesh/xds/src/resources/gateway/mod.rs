@@ -3,6 +3,7 @@
 mod edge;
 mod routes;
 mod secret;
+mod source_ranges;
 mod terminating;
 mod tls_backend;
 

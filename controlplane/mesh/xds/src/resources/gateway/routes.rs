@@ -5,12 +5,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use weft_mesh::authz::Expr;
 use weft_mesh::plan::{self, EdgeRoutes, RouteGroup, SharedHost};
 use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
 use crate::resources::agent_log;
-use crate::resources::filter::{jwt_authn, ratelimit, rbac};
+use crate::resources::filter::{grpc_web, jwt_authn, ratelimit, rbac};
 use crate::resources::route::action::{self, Clusters};
 use crate::set::Resource;
 
@@ -81,7 +82,7 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
     }
 }
 
-/// The Envoy routes of a group, each with the filter settings that verify and require its JWTs.
+/// The Envoy routes of a group, each with the filter settings for its JWTs, address lists and gRPC-Web.
 fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
     let clusters = Clusters {
@@ -94,14 +95,23 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
 
     let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
     let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
-    let require = host.condition(group).map(|condition| (rbac::HTTP.to_owned(), rbac::of_route(&condition)));
+    let rules = |condition: Option<Expr>| {
+        let config = rbac::of_route(condition.as_ref(), &group.sources, host.client_address)?;
+        Some((rbac::HTTP.to_owned(), config))
+    };
+    let require = rules(host.condition(group));
 
     let mut routes = Vec::new();
     for planned in &group.routes {
         for mut route in action::routes(planned, &clusters) {
             // Browsers send CORS preflight requests without credentials.
-            if !planned.answers_preflights() {
+            if planned.answers_preflights() {
+                route.typed_per_filter_config.extend(rules(None));
+            } else {
                 route.typed_per_filter_config.extend(verify.iter().chain(&require).cloned());
+            }
+            if group.translates_grpc_web {
+                grpc_web::enable(&mut route, host.is_for_built_in_proxy);
             }
             routes.push(route);
         }
