@@ -14,6 +14,7 @@ pub fn request(bytes: &[u8]) {
     let rules = HttpSettings {
         has_rbac: true,
         has_faults: false,
+        sources: None,
         path: PathRules { normalizes: true, merges_slashes: true, ..PathRules::default() },
         underscores: Underscores::Allow,
         dropped: vec!["x-envoy-internal".to_owned()],

@@ -18,7 +18,7 @@ use super::FilterChain;
 use super::tracer::Tracer;
 use crate::decode::refuse::{only, refuse};
 use crate::decode::{Fault, nonzero_duration, unpack};
-use crate::filter::FilterSettings;
+use crate::filter::{FilterSettings, Rules};
 use crate::routes::{InjectedFaults, takes_websockets};
 
 /// The default maximum length of a request's head, in KiB, as in Envoy.
@@ -32,6 +32,8 @@ pub(crate) struct HttpSettings {
     pub(crate) has_rbac: bool,
     /// The listener has a fault filter, so that the faults of routes are injected.
     pub(crate) has_faults: bool,
+    /// The address lists of a gateway's listener.
+    pub(crate) sources: Option<Arc<Rules>>,
     pub(crate) path: PathRules,
     pub(crate) underscores: Underscores,
     /// Headers that are removed from requests; sorted, in lower case.
@@ -75,6 +77,7 @@ impl HttpSettings {
         Self {
             has_rbac: false,
             has_faults: false,
+            sources: None,
             path: PathRules { normalizes: false, merges_slashes: false, escaped_slashes: EscapedSlashes::Keep },
             underscores: Underscores::Allow,
             dropped: Vec::new(),
@@ -104,13 +107,14 @@ pub(super) fn read(wire: &HttpConnectionManager) -> Result<FilterChain, Fault> {
     };
     check_fields(wire)?;
 
-    let Filters { has_rbac, has_faults, separate } = Filters::read(&wire.http_filters)?;
+    let Filters { has_rbac, has_faults, sources, separate } = Filters::read(&wire.http_filters)?;
     let common = wire.common_http_protocol_options.unwrap_or_default();
     let upgrades = wire.upgrade_configs.iter().map(|upgrade| (upgrade.upgrade_type.as_str(), upgrade.enabled));
 
     let rules = HttpSettings {
         has_rbac,
         has_faults,
+        sources,
         path: path_rules(wire)?,
         underscores: underscores(common.headers_with_underscores_action)?,
         dropped: dropped(wire)?,
@@ -217,6 +221,7 @@ fn client_cert(wire: &HttpConnectionManager) -> Result<ClientCert, Fault> {
 struct Filters {
     has_rbac: bool,
     has_faults: bool,
+    sources: Option<Arc<Rules>>,
     /// The names of the filters whose settings are a resource of their own.
     separate: Vec<String>,
 }
@@ -266,6 +271,11 @@ impl Filters {
                     return Err("faults have to be in the route configuration".to_owned());
                 }
                 self.has_faults = true;
+            }
+            "weft.source_ranges" if self.sources.is_none() => {
+                let rbac: HttpRbac = unpack(typed_config(filter).ok_or("the address lists have no typed_config")?)?;
+                only!(rbac, reads[rules]);
+                self.sources = Some(Arc::new(Rules::read(&rbac.rules.unwrap_or_default())?));
             }
             // Further RBAC filters, which only report results.
             "weft.rule" | "weft.trial" => {

@@ -33,6 +33,7 @@ use crate::buffer::{self, Reader};
 use crate::clients::{Charge, Client, ClientLimits, Exceeded};
 use crate::clock;
 use crate::config::Keepalive;
+use crate::filter::ClientAddresses;
 use crate::http2;
 use crate::stats::{Active, ClusterStats};
 use crate::tls::{TlsSession, TlsStream};
@@ -105,6 +106,8 @@ pub(crate) struct Conn {
     pub(crate) called: Option<SocketAddr>,
     /// The source address that the client of a redirected connection has chosen.
     pub(crate) bound_source: Option<IpAddr>,
+    /// The load balancer that has named the remote address in a PROXY header.
+    balancer: Option<Box<IpAddr>>,
     /// The client has announced that it sends nothing more, and its response is small enough to leave at once.
     pub(crate) has_sent_all: bool,
     /// The connection is closed after the message that is being written.
@@ -149,6 +152,7 @@ impl Conn {
             ends: None,
             called: None,
             bound_source: None,
+            balancer: None,
             has_sent_all: false,
             is_last_message: false,
             interrupted: None,
@@ -179,6 +183,21 @@ impl Conn {
 
     pub(crate) fn with_source(self, bound_source: Option<IpAddr>) -> Self {
         Self { bound_source, ..self }
+    }
+
+    pub(crate) fn through(self, balancer: Option<Box<IpAddr>>) -> Self {
+        Self { balancer, ..self }
+    }
+
+    /// The addresses of the client that the connection itself shows.
+    pub(crate) fn client_addresses(&self) -> Option<ClientAddresses> {
+        let (remote, _) = self.ends?;
+        let connection = remote.ip();
+        Some(ClientAddresses {
+            direct: self.balancer.as_deref().copied().unwrap_or(connection),
+            connection,
+            forwarded: None,
+        })
     }
 
     /// Counts the connection as open in the statistics of its cluster, until it is dropped.

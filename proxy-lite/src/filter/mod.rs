@@ -10,6 +10,6 @@ mod shared_limit;
 
 pub(crate) use ext_authz::{AuthorizationService, HeaderNames};
 pub(crate) use local_rate_limit::{ConnectionRate, RateLimits};
-pub(crate) use rbac::{RBAC, Rules, Verdict};
+pub(crate) use rbac::{ClientAddresses, RBAC, Rules, Verdict};
 pub(crate) use settings::{Filter, FilterSettings};
 pub(crate) use shared_limit::SharedLimit;

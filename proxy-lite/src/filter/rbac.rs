@@ -3,10 +3,13 @@
 //! The client of a connection stays the same, so its policies are selected once ([`Rules::of`]), and each request is
 //! matched against these policies only.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
+use ipnet::IpNet;
 use serde_json::Value;
 use weft_proto::POLICY_UNTIL;
+use weft_proto::envoy::core::CidrRange;
 use weft_proto::envoy::matcher::metadata_matcher::path_segment::Segment;
 use weft_proto::envoy::matcher::value_matcher::MatchPattern;
 use weft_proto::envoy::matcher::{MetadataMatcher, ValueMatcher, list_matcher, path_matcher};
@@ -29,6 +32,27 @@ pub(crate) struct Rules {
     /// Whether a policy that matches allows or denies the request.
     allows: bool,
     policies: Vec<Policy>,
+    /// Whether a policy names addresses. Such rules deny every client whose addresses are not known.
+    has_addresses: bool,
+}
+
+/// The addresses of a gateway's client.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ClientAddresses {
+    /// The other end of the socket.
+    pub(crate) direct: IpAddr,
+    /// The address in the PROXY header, or else `direct`.
+    pub(crate) connection: IpAddr,
+    /// The address that trusted proxies have named in `x-forwarded-for`.
+    pub(crate) forwarded: Option<IpAddr>,
+}
+
+/// Which of a client's addresses a condition is about.
+#[derive(Clone, Copy, Debug)]
+enum AddressKind {
+    Direct,
+    Connection,
+    Forwarded,
 }
 
 #[derive(Clone, Debug)]
@@ -40,11 +64,12 @@ struct Policy {
     requests: Vec<Condition>,
 }
 
-/// A condition of an RBAC policy on the identity of the client.
+/// A condition of an RBAC policy on the identity or the address of the client.
 #[derive(Clone, Debug)]
 enum Caller {
     Always(bool),
     Id(TextMatcher),
+    Address(AddressKind, IpNet),
     All(Vec<Caller>),
     Any(Vec<Caller>),
     Not(Box<Caller>),
@@ -92,11 +117,37 @@ impl Rules {
         };
         let mut policies = wire.policies.iter().map(Policy::read).collect::<Result<Vec<_>, _>>()?;
         policies.sort_by(|left, right| left.name.cmp(&right.name));
-        Ok(Self { allows, policies })
+        let has_addresses = policies.iter().flat_map(|policy| &policy.callers).any(Caller::has_addresses);
+        Ok(Self { allows, policies, has_addresses })
+    }
+
+    pub(crate) const fn has_addresses(&self) -> bool {
+        self.has_addresses
+    }
+
+    /// Whether the RBAC rules allow a request of a client without an identity, or with `None` its TCP connection.
+    pub(crate) fn allows_client(
+        &self,
+        addresses: Option<ClientAddresses>,
+        request: Option<&dyn RequestAttributes>,
+    ) -> bool {
+        let Some(addresses) = addresses else { return false };
+        let matches = |policy: &Policy| {
+            let has_request = match request {
+                Some(request) => policy.requests.iter().any(|condition| condition.holds(request)),
+                None => !self.allows || policy.has_all_requests(),
+            };
+            has_request && !policy.has_ended() && policy.callers.iter().any(|caller| caller.is("", Some(&addresses)))
+        };
+        self.policies.iter().any(matches) == self.allows
     }
 
     /// The RBAC decision about the client with this SPIFFE id.
     pub(crate) fn of(&self, caller: &str) -> Verdict {
+        if self.has_addresses {
+            return Verdict::Denied;
+        }
+
         let mut by_request = Vec::new();
         for (index, policy) in self.policies.iter().enumerate() {
             if !policy.applies_to(caller) {
@@ -139,7 +190,7 @@ impl Rules {
     /// Whether the RBAC rules allow a TCP connection. It has no requests to match, so policies with conditions on
     /// requests deny it.
     pub(crate) fn allows_connection(&self, caller: &str) -> bool {
-        if self.allows {
+        if self.allows && !self.has_addresses {
             return self.policies.iter().any(|policy| policy.has_all_requests() && policy.applies_to(caller));
         }
         self.of(caller) == Verdict::Allowed
@@ -159,7 +210,7 @@ impl Policy {
     }
 
     fn applies_to(&self, caller: &str) -> bool {
-        self.callers.iter().any(|condition| condition.is(caller)) && !self.has_ended()
+        self.callers.iter().any(|condition| condition.is(caller, None)) && !self.has_ended()
     }
 
     fn has_all_requests(&self) -> bool {
@@ -202,8 +253,17 @@ fn caller(wire: &rbac::Principal) -> Result<Caller, Fault> {
             // the rules.
             None => Caller::Always(true),
         },
+        Some(Identifier::DirectRemoteIp(range)) => Caller::Address(AddressKind::Direct, network(range)?),
+        #[allow(deprecated)]
+        Some(Identifier::SourceIp(range)) => Caller::Address(AddressKind::Connection, network(range)?),
+        Some(Identifier::RemoteIp(range)) => Caller::Address(AddressKind::Forwarded, network(range)?),
         _ => return Err("a type of RBAC principal is not supported".to_owned()),
     })
+}
+
+fn network(range: &CidrRange) -> Result<IpNet, Fault> {
+    let text = format!("{}/{}", range.address_prefix, range.prefix_len.unwrap_or_default().value);
+    text.parse().map_err(|_| format!("an RBAC principal has the invalid network {text:?}"))
 }
 
 fn condition(wire: &rbac::Permission) -> Result<Condition, Fault> {
@@ -275,14 +335,35 @@ fn header(matcher: &HeaderMatcher) -> Result<Condition, Fault> {
     }
 }
 
+impl ClientAddresses {
+    fn get(&self, kind: AddressKind) -> IpAddr {
+        let address = match kind {
+            AddressKind::Direct => self.direct,
+            AddressKind::Connection => self.connection,
+            AddressKind::Forwarded => self.forwarded.unwrap_or(self.connection),
+        };
+        address.to_canonical()
+    }
+}
+
 impl Caller {
-    fn is(&self, id: &str) -> bool {
+    fn has_addresses(&self) -> bool {
+        match self {
+            Self::Always(_) | Self::Id(_) => false,
+            Self::Address(..) => true,
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(Self::has_addresses),
+            Self::Not(part) => part.has_addresses(),
+        }
+    }
+
+    fn is(&self, id: &str, addresses: Option<&ClientAddresses>) -> bool {
         match self {
             Self::Always(holds) => *holds,
             Self::Id(text) => text.matches(id.as_bytes()),
-            Self::All(parts) => parts.iter().all(|part| part.is(id)),
-            Self::Any(parts) => parts.iter().any(|part| part.is(id)),
-            Self::Not(part) => !part.is(id),
+            Self::Address(kind, network) => addresses.is_some_and(|addresses| network.contains(&addresses.get(*kind))),
+            Self::All(parts) => parts.iter().all(|part| part.is(id, addresses)),
+            Self::Any(parts) => parts.iter().any(|part| part.is(id, addresses)),
+            Self::Not(part) => !part.is(id, addresses),
         }
     }
 }

@@ -452,6 +452,7 @@ mod tests {
         HttpSettings {
             has_rbac: true,
             has_faults: false,
+            sources: None,
             path: PathRules { normalizes: true, merges_slashes: true, ..PathRules::default() },
             underscores: Underscores::Allow,
             dropped: vec!["x-envoy-internal".to_owned()],

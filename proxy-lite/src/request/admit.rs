@@ -19,7 +19,7 @@ use crate::clock;
 use crate::config::ClientCert;
 use crate::conn::{Conn, Ends};
 use crate::filter::jwt::InvalidToken;
-use crate::filter::{RateLimits, Verdict};
+use crate::filter::{ClientAddresses, RateLimits, Verdict};
 use crate::http1::request::{ForwardedRequest, Request, line};
 use crate::listener::{ActiveListener, Http, ListenerHandle, Service};
 use crate::routes::Random;
@@ -33,6 +33,8 @@ pub(crate) struct Caller {
     /// The same for the access log.
     pub(super) addresses: Option<(NetAddr, NetAddr)>,
     pub(super) bound_source: Option<IpAddr>,
+    /// The same for address lists.
+    client_addresses: Option<ClientAddresses>,
     /// The remote IP address as text, for the headers of a gateway.
     source_text: OnceCell<String>,
     tls: Option<TlsSession>,
@@ -66,14 +68,15 @@ impl Caller {
             ends: conn.ends,
             bound_source: conn.bound_source,
             addresses,
+            client_addresses: conn.client_addresses(),
             source_text: OnceCell::new(),
             tls: conn.tls().cloned(),
             known: RefCell::new(known),
         })
     }
 
-    /// Checks a request against the listener's JWT requirements, RBAC rules and local rate limits. The first check
-    /// that fails refuses it with a local reply; otherwise the request continues with the phase `route`.
+    /// Checks a request against the listener's address lists, JWT requirements, RBAC rules and local rate limits. The
+    /// first check that fails refuses it with a local reply; otherwise the request continues with the phase `route`.
     pub(super) fn admit(&self, live: &Arc<ActiveListener>, http: &Http, request: &Request<'_, '_>) -> Next {
         // What RBAC says about the client's identity is cached until the listener's configuration changes.
         let mut cached = self.known.borrow_mut();
@@ -89,8 +92,13 @@ impl Caller {
         let random: Random = LazyCell::new(rand::random::<u64>);
         let route = http.routes.find(&sent, &random);
 
-        // JWTs are verified first, because RBAC rules can match their claims.
+        let addresses = || self.client_addresses.map(|known| ClientAddresses { forwarded: forwarded_for, ..known });
+        let is_listed =
+            http.settings.sources.as_ref().is_none_or(|rules| rules.allows_client(addresses(), Some(&sent)));
+
+        // JWTs are verified next, because RBAC rules can match their claims.
         let jwt_requirement = match route.and_then(|route| route.jwt_requirement.as_deref()) {
+            _ if !is_listed => None,
             // Until the requirement has arrived, the request has no claims, so the route's rules deny it.
             Some(name) => http.jwt_requirement(name),
             None => http.jwt_authn(),
@@ -125,7 +133,7 @@ impl Caller {
             return self.refuse(live, incoming);
         }
         // A route can have RBAC rules in addition to those of its virtual host.
-        if route.is_some_and(|route| !route.allows(&sent)) {
+        if !is_listed || route.is_some_and(|route| !route.allows(&sent, addresses)) {
             live.stats.judged(false);
             return incoming.reply_for(route, Failure::Denied.reply());
         }

@@ -13,7 +13,7 @@ use super::header_changes::{HeaderChanges, Levels};
 use super::redirect::{DirectResponse, Redirect};
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
-use crate::filter::{RBAC, Rules, Verdict};
+use crate::filter::{ClientAddresses, RBAC, Rules, Verdict};
 use crate::matcher::RequestAttributes;
 
 /// The name of Envoy's fault filter.
@@ -153,8 +153,16 @@ impl Route {
     }
 
     /// Whether the route's own RBAC rules allow a request, whose JWTs have been verified before.
-    pub(crate) fn allows(&self, request: &dyn RequestAttributes) -> bool {
-        self.rules.as_deref().is_none_or(|(rules, verdict)| rules.allows_request(verdict, request))
+    pub(crate) fn allows(
+        &self,
+        request: &dyn RequestAttributes,
+        addresses: impl FnOnce() -> Option<ClientAddresses>,
+    ) -> bool {
+        match self.rules.as_deref() {
+            None => true,
+            Some((rules, _)) if rules.has_addresses() => rules.allows_client(addresses(), Some(request)),
+            Some((rules, verdict)) => rules.allows_request(verdict, request),
+        }
     }
 }
 

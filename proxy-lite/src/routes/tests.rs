@@ -291,7 +291,7 @@ fn the_rules_of_a_route_apply_and_those_of_one_among_several_hosts_are_rejected(
     let mut wire = hosts(["a", "b"]);
     wire.virtual_hosts[0].routes[0].typed_per_filter_config.clone_from(&filters);
     let routes = read(&wire).unwrap();
-    assert_eq!([0, 1].map(|host| routes.hosts[host].list[0].allows(&Get("/", &[]))), [false, true]);
+    assert_eq!([0, 1].map(|host| routes.hosts[host].list[0].allows(&Get("/", &[]), || None)), [false, true]);
     wire.virtual_hosts[1].typed_per_filter_config = filters;
     assert!(read(&wire).is_err());
 }

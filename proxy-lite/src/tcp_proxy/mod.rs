@@ -18,7 +18,8 @@ use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
 use crate::config::{Discovery, Protocol};
-use crate::conn::{Conn, Connection, Ends};
+use crate::conn::{Conn, Connection};
+use crate::filter::ClientAddresses;
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
 use crate::routes::hash_of_source;
@@ -82,7 +83,7 @@ pub(crate) async fn serve(
     let target = if selected.is_some() { cluster } else { cluster.member() };
 
     WorkerStats::called();
-    let log = Log::begin(&live, target, down.ends, caller.as_deref());
+    let log = Log::begin(&live, target, &down, caller.as_deref());
     let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
     // The destination comes from the egress rules, is the connection's original one, or is load-balanced.
     let next = if tcp.proxy.outside.is_some() {
@@ -104,7 +105,7 @@ pub(crate) async fn serve(
             let _connection = target.request();
             tokio::select! {
                 () = Box::pin(streams::serve(down, cluster, &current, pools)) => {}
-                () = until_denied(&current, tcp, None) => {}
+                () = until_denied(&current, tcp, &log) => {}
             }
         }
     }
@@ -120,7 +121,7 @@ async fn admit<'a>(log: &'a Log<'_>, tcp: &Tcp, pools: &Rc<Pools>) -> Result<Act
         crate::access_log::agent::refused_connection(&log.entry());
     }
 
-    let is_admitted = rbac_allows(tcp, caller);
+    let is_admitted = rbac_allows(tcp, caller, log.addresses);
     if tcp.rules.is_some() {
         live.stats.judged(is_admitted);
     }
@@ -166,7 +167,7 @@ async fn serve_outside(
             Break(next) => return next,
             Continue(gateway) => gateway,
         };
-        let log = Log::begin(log.live, &gateway, down.ends, None);
+        let log = Log::begin(log.live, &gateway, down, None);
         let detection = Detection::new(&gateway, current, None);
         return serve_balanced(down, &log, &gateway, tcp, current, pools, detection).await;
     }
@@ -178,7 +179,7 @@ async fn serve_outside(
     };
     tokio::select! {
         next = outside::serve_caller(down, log, target, tcp, current) => next,
-        () = until_denied(current, tcp, log.caller) => Next::Close,
+        () = until_denied(current, tcp, log) => Next::Close,
     }
 }
 
@@ -203,7 +204,7 @@ async fn serve_balanced(
     pools: &Rc<Pools>,
     mut detection: Detection<'_>,
 ) -> Next {
-    let Log { live, caller, .. } = *log;
+    let live = log.live;
     let _admitted = match admit(log, tcp, pools).await {
         Ok(admitted) => admitted,
         Err(entry) => return log.write(down, &entry),
@@ -239,7 +240,7 @@ async fn serve_balanced(
     // forwarding TCP or gains an authorization service.
     let next = tokio::select! {
         next = detection.forward(down, &mut up.conn, tcp.proxy.idle) => next,
-        () = until_denied(current, tcp, caller) => {
+        () = until_denied(current, tcp, log) => {
             tracing::debug!(listener = live.name, "a connection is closed, because RBAC now denies its client");
             Next::Close
         }
@@ -280,7 +281,7 @@ async fn serve_called(
     let next = tokio::select! {
         next = detection.forward(down, &mut up, tcp.proxy.idle) => next,
         // Outside the mesh, no sidecar closes the connection when an intention denies it.
-        () = until_denied(current, tcp, None), if target.cluster.transport.is_none() => Next::Reset,
+        () = until_denied(current, tcp, log), if target.cluster.transport.is_none() => Next::Reset,
     };
 
     target.stats.sent(up.sent);
@@ -312,13 +313,22 @@ struct Log<'a> {
     started: SystemTime,
     /// The remote and the local address of the client's connection.
     ends: Option<(NetAddr, NetAddr)>,
+    addresses: Option<ClientAddresses>,
 }
 
 impl<'a> Log<'a> {
-    fn begin(live: &'a ActiveListener, target: &'a Target, ends: Option<Ends>, caller: Option<&'a Peer>) -> Self {
-        let ends = ends.map(|(remote, local)| (NetAddr::Ip(remote), NetAddr::Ip(local)));
+    fn begin(live: &'a ActiveListener, target: &'a Target, down: &Conn, caller: Option<&'a Peer>) -> Self {
+        let ends = down.ends.map(|(remote, local)| (NetAddr::Ip(remote), NetAddr::Ip(local)));
         let cluster = &target.cluster.name;
-        Self { live, cluster, caller, begun: Instant::now(), started: SystemTime::now(), ends }
+        Self {
+            live,
+            cluster,
+            caller,
+            begun: Instant::now(),
+            started: SystemTime::now(),
+            ends,
+            addresses: down.client_addresses(),
+        }
     }
 
     fn entry(&self) -> Entry<'_> {
@@ -346,18 +356,19 @@ impl<'a> Log<'a> {
     }
 }
 
-fn rbac_allows(tcp: &Tcp, caller: Option<&Peer>) -> bool {
+fn rbac_allows(tcp: &Tcp, caller: Option<&Peer>, addresses: Option<ClientAddresses>) -> bool {
     match (&tcp.rules, caller) {
         (None, _) => true,
         (Some(rules), Some(caller)) => rules.allows_connection(&caller.id),
-        // A client without a certificate has no identity that the RBAC rules could allow.
-        (Some(_), None) => false,
+        // A client without a certificate has no identity, so only address lists can allow it.
+        (Some(rules), None) => rules.has_addresses() && rules.allows_client(addresses, None),
     }
 }
 
 /// Waits until the newest RBAC rules deny the client, the listener is removed, or it has an authorization service that
 /// `first`, its configuration at the beginning of the connection, has not asked.
-async fn until_denied(current: &ListenerHandle, first: &Tcp, caller: Option<&Peer>) {
+async fn until_denied(current: &ListenerHandle, first: &Tcp, log: &Log<'_>) {
+    let caller = log.caller;
     let was_asked = |cluster: &str| first.proxy.authorizers.iter().any(|asked| asked.cluster == cluster);
     loop {
         let Some(live) = current.get().filter(|live| !live.closes_connections()) else { return };
@@ -365,7 +376,9 @@ async fn until_denied(current: &ListenerHandle, first: &Tcp, caller: Option<&Pee
 
         // Look up the next expiry of a rule before the verdict, so that none can pass unnoticed in between.
         let next_expiry = tcp.rules.as_ref().zip(caller).and_then(|(rules, caller)| rules.next_end(&caller.id));
-        if !rbac_allows(tcp, caller) || !tcp.proxy.authorizers.iter().all(|authorizer| was_asked(&authorizer.cluster)) {
+        if !rbac_allows(tcp, caller, log.addresses)
+            || !tcp.proxy.authorizers.iter().all(|authorizer| was_asked(&authorizer.cluster))
+        {
             return;
         }
         current.changed_within(next_expiry).await;

@@ -194,6 +194,7 @@ async fn serve_direct(mut new: NewConnection, current: ListenerHandle, shared: S
                 return Err(InvalidProxyHeader);
             }
             if let Some((remote, local)) = header.and_then(|header| header.ends) {
+                new.balancer = Some(Box::new(new.remote.ip()));
                 new.remote = remote;
                 new.called = Some(local);
             }

@@ -38,6 +38,8 @@ pub(super) struct NewConnection {
     /// The address that the client has called, if the kernel or a load balancer has passed the connection on.
     pub(super) called: Option<SocketAddr>,
     pub(super) bound_source: Option<IpAddr>,
+    /// The load balancer that has named `remote` in a PROXY header. Few connections have one, so it is in a box.
+    pub(super) balancer: Option<Box<IpAddr>>,
     /// When the handshake has to be complete.
     pub(super) deadline: Instant,
     pub(super) client: Option<Rc<Client>>,
@@ -53,6 +55,7 @@ impl NewConnection {
             remote,
             called: None,
             bound_source: None,
+            balancer: None,
             deadline: clock::now() + limits.handshake_timeout,
             client: None,
             target: None,
@@ -65,7 +68,7 @@ impl NewConnection {
 ///
 /// `live` is dropped before each long wait, so that an open connection does not keep an old configuration in memory.
 pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools: Rc<Pools>) {
-    let NewConnection { stream, remote, called, bound_source, deadline, client, target } = new;
+    let NewConnection { stream, remote, called, bound_source, balancer, deadline, client, target } = new;
     let Some(live) = current.get() else { return };
     let Some(ends) = local_address(&stream, &live, called).map(|local| (remote, local)) else { return };
 
@@ -112,7 +115,8 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
 
     let certificates =
         if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
-    let conn = Conn::of_client(stream, ends, called).with_source(bound_source).limited(client.as_ref());
+    let conn =
+        Conn::of_client(stream, ends, called).with_source(bound_source).through(balancer).limited(client.as_ref());
     let suite = conn.tls().and_then(|session| session.suite);
     // Through this handle, the connection keeps the protocol that the listener has now: HTTP or TCP.
     let speaking = current.speaking(&live);

@@ -1,5 +1,6 @@
 //! Ingress, API and terminating gateways: the built-in proxy and Envoy, started with `--gateway --register`.
 
+mod address_lists;
 mod api;
 mod built_in_proxy;
 mod certificate_files;
