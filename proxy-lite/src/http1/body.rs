@@ -26,6 +26,8 @@ pub(crate) enum Framing {
     Plain,
     /// Chunk framing is added to a body that came without it.
     Chunks,
+    /// The chunk framing and the base64 of a gRPC-Web request are removed.
+    FromBase64,
 }
 
 /// The connection or stream on which an HTTP message arrives. Its end is also the end of a body without a length.

@@ -6,6 +6,7 @@ mod fields;
 mod forwarded;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
+pub(crate) mod grpc_web;
 pub(crate) mod head;
 pub(crate) mod request;
 pub(crate) mod response;

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::ParseError;
 use super::body::{Body, Framing, Source};
 use super::fields::Fields;
+use super::grpc_web::Encoding;
 use super::request::{line, slots};
 use super::websocket::Handshake;
 use crate::access_log::agent::RULE_HEADER;
@@ -36,6 +37,8 @@ pub(crate) struct RequestInfo {
     pub(crate) is_on_stream: bool,
     /// The client speaks gRPC over HTTP/1.1: see `request/grpc_bridge.rs`.
     pub(crate) is_bridged: bool,
+    /// The client speaks gRPC-Web, and expects a response in this form.
+    pub(crate) grpc_web: Option<Encoding>,
     /// The client gets no header with the name of a rule: it is another proxy, which would believe the application, or it is
     /// outside the mesh.
     pub(crate) is_inbound: bool,
@@ -54,6 +57,7 @@ pub(super) const ORDINARY: RequestInfo = RequestInfo {
     keeps_alive: true,
     is_on_stream: false,
     is_bridged: false,
+    grpc_web: None,
     is_inbound: false,
     deadline: None,
 };
@@ -100,7 +104,11 @@ pub(crate) fn read(
     };
 
     let status = parsed.code.unwrap_or_default();
-    let fields = Fields::of(parsed.headers)?;
+    let mut fields = Fields::of(parsed.headers)?;
+    // The translation changes the length of the body.
+    if info.grpc_web.is_some() {
+        fields.body = None;
+    }
     if status < 100 {
         return Err("the response has an invalid status");
     }
@@ -143,11 +151,12 @@ pub(crate) fn read(
     for part in [b"HTTP/1.1 ", digits.as_slice(), b" ", reason, b"\r\n"] {
         out.extend_from_slice(part);
     }
+    let drops_length = allows_no_length || info.grpc_web.is_some();
     for header in &*parsed.headers {
         // `RULE_HEADER` names the RBAC rule that denied a request. An application must not forge it for a calling
         // proxy, and clients outside the mesh must not see it. `is_inbound` covers both cases.
         let is_dropped = (info.is_inbound && header.name.eq_ignore_ascii_case(RULE_HEADER))
-            || (allows_no_length && header.name.eq_ignore_ascii_case("content-length"));
+            || (drops_length && header.name.eq_ignore_ascii_case("content-length"));
         if !is_dropped && fields.passes(header, parsed.headers) {
             line(out, header.name, &unfolded(header.value));
         }

@@ -16,6 +16,7 @@ use crate::clock;
 use crate::conn::Conn;
 use crate::http1::ParseError;
 use crate::http1::body::{Body, Framing, Source};
+use crate::http1::grpc_web::{self, Translation};
 use crate::http1::head::value;
 use crate::http1::response::{self, RequestInfo, Response};
 use crate::http2;
@@ -126,6 +127,8 @@ struct Transfer {
     trailers: Option<Vec<u8>>,
     /// The head of a gRPC response for an HTTP/1.1 client, which has to wait for the end of the body.
     held_back: Option<Vec<u8>>,
+    /// `None` unless the client speaks gRPC-Web.
+    translation: Option<Box<Translation>>,
     /// The bytes of an upgraded connection follow.
     stays_open: bool,
 }
@@ -233,6 +236,9 @@ pub(crate) async fn exchange(
     let begun = clock::now();
     let mut transfer = Transfer::new(response.body, response.framing);
     transfer.stays_open = is_upgraded;
+    if let Some(encoding) = info.grpc_web {
+        transfer.translation = grpc_web::translate_response(&mut head, encoding).map(Box::new);
+    }
     client.is_last_message = !client_stays;
     if info.is_bridged && !transfer.body.is_done() {
         transfer.held_back = Some(head.clone());
@@ -301,6 +307,9 @@ impl Request {
         let has_body = !transfer.body.is_done();
         let is_http2 = endpoint.stream().is_some();
         if is_http2 {
+            if transfer.framing == Framing::FromBase64 {
+                transfer.translation = Some(Box::new(Translation::Request(Vec::new())));
+            }
             transfer.framing = Framing::Plain;
         }
         transfer.stays_open = info.websocket.is_some();
@@ -519,7 +528,7 @@ fn poll_head(
 
 impl Transfer {
     const fn new(body: Body, framing: Framing) -> Self {
-        Self { body, framing, carried: 0, trailers: None, held_back: None, stays_open: false }
+        Self { body, framing, carried: 0, trailers: None, held_back: None, translation: None, stays_open: false }
     }
 
     /// Forwards the part of the body that has arrived; ready once the whole body has been written. `replay` keeps a copy
@@ -572,6 +581,10 @@ impl Transfer {
     /// Moves the received part of the body from the input of `from` to the output of `to`, in the framing that `to`
     /// needs. `replay` gets a copy. Returns the number of input bytes that were consumed.
     fn take(&mut self, from: &mut Conn, to: &mut Conn, replay: Option<&mut Replay>) -> Result<usize, ParseError> {
+        if self.translation.is_some() {
+            return self.take_translated(from, to, replay);
+        }
+
         let length = from.input.len();
         if to.output.is_empty() && self.framing != Framing::Chunks && self.body.take_whole(length) {
             // All of the input belongs to the body, so the buffer is handed over instead of copied.
@@ -601,16 +614,61 @@ impl Transfer {
         Ok(taken)
     }
 
+    /// Like [`Self::take`], for a body that is translated from or to gRPC-Web.
+    #[cold]
+    fn take_translated(
+        &mut self,
+        from: &mut Conn,
+        to: &mut Conn,
+        replay: Option<&mut Replay>,
+    ) -> Result<usize, ParseError> {
+        let mut content = Vec::new();
+        let (taken, carried) = self.body.take(&from.input, &mut content, true)?;
+        self.carried += carried as u64;
+        self.write_translated(&content, to)?;
+
+        if let Some(replay) = replay {
+            replay.keep(from.input.get(..taken).unwrap_or_default(), self.body.is_done());
+        }
+        from.consume(taken);
+        Ok(taken)
+    }
+
+    /// Writes the translation of the next content, and once the body is complete, that of its trailers.
+    #[cold]
+    fn write_translated(&mut self, content: &[u8], to: &mut Conn) -> Result<(), ParseError> {
+        let Some(translation) = &mut self.translation else { return Ok(()) };
+        let mut bytes = translation.part(content)?;
+        if self.body.is_done() {
+            bytes.to_mut().extend(translation.end(self.trailers.as_deref())?);
+        }
+
+        buffer::prepare(&mut to.output);
+        // An empty chunk would end the body.
+        if self.framing == Framing::Chunks && !bytes.is_empty() {
+            let _ = write!(to.output, "{:x}\r\n", bytes.len());
+            to.output.extend_from_slice(&bytes);
+            to.output.extend_from_slice(b"\r\n");
+        } else {
+            to.output.extend_from_slice(&bytes);
+        }
+        Ok(())
+    }
+
     /// Ends the forwarded body after its sender has ended the connection or stream.
     fn end(&mut self, from: &Conn, to: &mut Conn, replay: Option<&mut Replay>) -> io::Result<()> {
         self.body.end().map_err(|wrong| io::Error::new(io::ErrorKind::UnexpectedEof, wrong))?;
+
+        self.trailers = from.stream().and_then(http2::Stream::trailers);
+        if self.translation.is_some() {
+            self.write_translated(&[], to).map_err(io::Error::other)?;
+        } else {
+            // Only HTTP/2 gets trailers: in HTTP/1.1, they could hold headers that clients must not set.
+            to.trailers = if to.stream().is_some() { self.trailers.clone() } else { None };
+        }
         if self.framing == Framing::Chunks {
             to.output.extend_from_slice(b"0\r\n\r\n");
         }
-
-        // Only HTTP/2 gets trailers: in HTTP/1.1, they could hold headers that clients must not set.
-        self.trailers = from.stream().and_then(http2::Stream::trailers);
-        to.trailers = if to.stream().is_some() { self.trailers.clone() } else { None };
 
         match replay {
             // The stream does not deliver its trailers again.

@@ -264,7 +264,8 @@ impl Forwarding<'_> {
         let endpoint_stays = done.endpoint_stays;
         stats.answered(status);
         stats.took(status, clock::now() - begun);
-        if request.is_grpc && done.grpc_status().is_some_and(|status| status != b"0") {
+        let is_grpc = request.is_grpc || request.info.grpc_web.is_some();
+        if is_grpc && done.grpc_status().is_some_and(|status| status != b"0") {
             stats.happened(UpstreamEvent::GrpcFailure);
         }
         // Record the latency for load balancing.

@@ -55,6 +55,7 @@ impl LocalRequest {
             keeps_alive: true,
             is_on_stream: true,
             is_bridged: false,
+            grpc_web: None,
             is_inbound: false,
             may_pause: true,
             deadline: None,

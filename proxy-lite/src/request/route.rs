@@ -22,6 +22,8 @@ use super::serve::{Next, Reply};
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::config::Protocol;
+use crate::http1::body::Framing;
+use crate::http1::grpc_web::{self, Encoding};
 use crate::http1::head::Head;
 use crate::http1::request::{ForwardedRequest, Request};
 use crate::http1::response::RequestInfo;
@@ -134,6 +136,11 @@ impl Incoming<'_> {
         self.sent.write(upgrades, &mut head);
         self.record.propagate(target, &mut head);
 
+        let may_translate = route.translates_grpc_web && !upgrades && target.speaks() == Protocol::Http2;
+        let web_call = if may_translate { grpc_web::translate_request(&mut head) } else { None };
+        let is_base64 = web_call.is_some_and(|call| call.request == Encoding::Text);
+        let framing = if is_base64 { Framing::FromBase64 } else { request.framing };
+
         let is_head = request.method == "HEAD";
         let is_grpc = request.is_grpc();
         let is_on_stream = request.is_on_stream();
@@ -143,7 +150,7 @@ impl Incoming<'_> {
         let is_bridged = is_grpc && !is_on_stream && target.speaks() == Protocol::Http2;
         let timeouts = forward.timeouts;
         let deadline = self.deadline(timeouts);
-        let body = (request.body.clone(), request.framing);
+        let body = (request.body.clone(), framing);
 
         // Most routes only forward. State is allocated for those that change, authorize, retry or mirror requests.
         let checks = self.checks();
@@ -155,7 +162,7 @@ impl Incoming<'_> {
             self.record.update_request(&head);
 
             let retries = forward.retries.as_ref().filter(|policy| policy.applies(self.sent)).map(Retries::new);
-            let mirrors = if upgrades { Vec::new() } else { self.mirrored_requests(forward, &head, random) };
+            let mirrors = if upgrades { Vec::new() } else { self.mirrored_requests(forward, &head, framing, random) };
             Box::new(RouteState {
                 changes,
                 delay: self.delay,
@@ -189,6 +196,7 @@ impl Incoming<'_> {
                 keeps_alive,
                 is_on_stream,
                 is_bridged,
+                grpc_web: web_call.map(|call| call.response),
                 // Exempts the body from the minimum upload rate.
                 may_pause: self.caller.peer.is_some() || (is_grpc && target.speaks() == Protocol::Http2),
                 // Strips the response header that names a denying RBAC rule.
@@ -217,12 +225,18 @@ impl Incoming<'_> {
     }
 
     /// Copies the request for each mirror that samples it and whose cluster is known.
-    fn mirrored_requests(&self, forward: &Forward, head: &[u8], random: &Random) -> Vec<MirroredRequest> {
+    fn mirrored_requests(
+        &self,
+        forward: &Forward,
+        head: &[u8],
+        framing: Framing,
+        random: &Random,
+    ) -> Vec<MirroredRequest> {
         let mut copies = Vec::new();
         for mirror in &forward.mirrors {
             let is_sampled = mirror.share.is_none_or(|share| share.includes(**random));
             if is_sampled && let Some(target) = self.http.target(mirror.cluster) {
-                let body = (self.request.body.clone(), self.request.framing);
+                let body = (self.request.body.clone(), framing);
                 copies.push(MirroredRequest::new(mirror, target.member(), head, body, forward.timeouts, &self.entry()));
             }
         }

@@ -20,6 +20,8 @@ use crate::matcher::RequestAttributes;
 const FAULT: &str = "envoy.filters.http.fault";
 /// The name of Envoy's filter for JWTs.
 const JWT: &str = "envoy.filters.http.jwt_authn";
+/// The key of the metadata with which a route translates gRPC-Web.
+const GRPC_WEB: &str = "envoy.filters.http.grpc_web";
 
 /// The default maximum length of the body of a direct response in bytes, as in Envoy.
 const BODY_MAX: u32 = 4096;
@@ -38,6 +40,7 @@ pub(crate) struct Route {
     pub(crate) jwt_requirement: Option<Box<str>>,
     /// The RBAC rules of a gateway's route, with their decision about a client without an identity.
     rules: Option<Box<(Rules, Verdict)>>,
+    pub(crate) translates_grpc_web: bool,
     /// The route only names a cluster and timeouts, as most routes do.
     pub(crate) is_plain: bool,
 }
@@ -106,9 +109,9 @@ impl Route {
             wire,
             reads [
                 name, r#match, action, typed_per_filter_config, request_headers_to_add, request_headers_to_remove,
-                response_headers_to_add, response_headers_to_remove
+                response_headers_to_add, response_headers_to_remove, metadata
             ],
-            ignores [metadata, decorator, tracing, stat_prefix]
+            ignores [decorator, tracing, stat_prefix]
         );
 
         let matching = wire.r#match.as_ref().ok_or("the route has no match")?;
@@ -141,6 +144,10 @@ impl Route {
             faults: filters.get(FAULT).map(|config| InjectedFaults::read(&unpack(config)?)).transpose()?,
             jwt_requirement: filters.get(JWT).map(jwt_requirement).transpose()?,
             rules: filters.get(RBAC).map(rules).transpose()?.map(Box::new),
+            translates_grpc_web: wire
+                .metadata
+                .as_ref()
+                .is_some_and(|metadata| metadata.filter_metadata.contains_key(GRPC_WEB)),
             is_plain: false,
         };
 

@@ -5,6 +5,7 @@ mod api;
 mod built_in_proxy;
 mod certificate_files;
 mod client_limits;
+mod grpc_web;
 mod host_names;
 mod ingress;
 mod openssl;
