@@ -13,6 +13,7 @@ pub mod bypasses;
 pub mod canary;
 pub mod conflicts;
 pub mod controller_limits;
+pub mod controller_resync;
 pub mod defaults;
 pub mod diagnosis;
 pub mod explain;

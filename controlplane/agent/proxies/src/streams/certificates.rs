@@ -57,6 +57,9 @@ impl CertificateService for Issuer {
 
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<Self::IssueStream>, Status> {
         let IssueRequest { proxy_id, node_name, .. } = request.get_ref();
+        // After a change of the CA, all proxies get their certificates together with the new roots.
+        self.shared.resync.wait(&self.shared.store, node_name).await;
+
         let (proxy, service) = Authenticator(self.shared.clone()).authenticate(&request, proxy_id, node_name)?;
         let token = weft_xds::authenticator::token(&request);
         let shared = Arc::clone(&self.shared);

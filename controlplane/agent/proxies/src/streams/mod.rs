@@ -27,6 +27,7 @@ pub(crate) mod ledger;
 mod notices;
 mod pool;
 mod resources;
+mod resync;
 mod stream;
 mod sync_state;
 mod tap;
@@ -107,6 +108,7 @@ struct Shared {
     deregistered: Deregistered,
     own_leaves: OwnLeaves,
     holders: Holders,
+    resync: resync::ResyncHold,
     /// This agent's node.
     node: NodeName,
     /// A weak reference, because open xDS streams must not keep the Raft of a stopped server alive.
@@ -136,6 +138,7 @@ impl Proxies {
             deregistered: Deregistered::default(),
             own_leaves: OwnLeaves::default(),
             holders: Holders::default(),
+            resync: resync::ResyncHold::default(),
             node: node.name.clone(),
             raft: Arc::downgrade(raft),
         };
@@ -191,6 +194,9 @@ impl ResourceSource for Proxies {
     /// already has a configuration, which must not be replaced with an older one.
     async fn open(&self, opening: Opening) -> Result<ProxyStream, StreamRefused> {
         let shared = Arc::clone(&self.shared);
+        // This precedes the authorization, because the controller also brings back the proxy's token.
+        shared.resync.wait(&shared.store, node_name(&opening.node)).await;
+
         // Asks the leader to confirm that this server's state is current. Without confirmation, a resuming proxy is
         // refused, unless this server has reached the Raft index of the proxy's configuration.
         let mut is_confirmed = shared.wait_current(&opening).await?;

@@ -172,6 +172,11 @@ impl ProxyStream {
 
         // The ACK of a resource set counts for all changes up to its Raft index, so the set must contain all of them.
         let (state, mut changed_topics) = self.shared.store.current_with_changes(&mut self.changes);
+        if self.shared.resync.applies(&state, self.proxy.node.as_str()) {
+            let why = "the proxy keeps its configuration until the Kubernetes controller has updated the servers";
+            return Err(StreamRefused::Unavailable(why.to_owned()));
+        }
+
         changed_topics.extend(std::mem::take(&mut self.changed_topics));
         let previous_topics = self.compiler.topics().clone();
         let update = self.compiler.update(&state, &changed_topics);

@@ -219,7 +219,11 @@ fn stream(case: &Case<'_>, proxy: &Instance, is_needed: &dyn Fn(&str) -> bool) -
     }
     // Every server has answered, and none has a stream. The check of `Away` below covers missing answers.
     if case.is_away(proxy) {
-        let advice = "Start it. If it runs, it keeps its last configuration, and its log says why it cannot connect.";
+        let advice = if proxy.service.value.meta.contains_key("pod-uid") {
+            "It keeps its last configuration. Run \"weft k8s check\", and restart the pod if its token was deleted."
+        } else {
+            "Start it. If it runs, it keeps its last configuration, and its log says why it cannot connect."
+        };
         let step = Step::failed(Cause::ProxyAway, format!("{name} is not connected to any server"), advice);
         // Suggest a command that starts the proxy, unless another system such as Kubernetes manages it.
         let is_managed = proxy.service.value.meta.contains_key("external-source");
