@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use weft_model::secret::Secret;
 
+use crate::cluster::Cluster;
 use crate::http::Error;
 use crate::kubernetes::Kubernetes;
 use crate::kubernetes::lease::Lease;
 use crate::report::{Reporter, Retries};
+use crate::resync::Epoch;
 use crate::servers::Servers;
 use crate::settings::Settings;
 use crate::{access, bootstrap, cluster, config, endpoints, enrolment, owners, report, sync, webhook};
@@ -33,6 +36,8 @@ pub(crate) struct Context {
     pub(crate) servers_ca: Option<Arc<str>>,
     /// The CA of the controller's certificates.
     pub(crate) authority: Arc<bootstrap::Authority>,
+    /// The key from which the tokens of pods are derived; `None` without ACLs.
+    pub(crate) pod_token_key: Option<Secret>,
     pub(crate) reporter: Reporter,
 }
 
@@ -101,11 +106,29 @@ async fn lead(context: Context, replica: String) {
     tasks.spawn(bootstrap::publish_settings(context.clone()));
 
     let cluster = cluster::watch(&context.kubernetes, &context.settings, &context.reporter, &mut tasks).await;
+
+    // New loops assume nothing about the servers, so they compare everything.
+    loop {
+        let epoch = context.retries("setup of the servers").until_done(|| Epoch::begin(&context)).await;
+        let (written_sender, is_written) = watch::channel(false);
+        tokio::select! {
+            () = epoch.run(&context, &cluster, is_written) => {
+                tracing::warn!("the servers were restored or have lost their data: comparing everything");
+            }
+            () = run_loops(context.clone(), cluster.clone(), written_sender) => return,
+            _ = tasks.join_next() => return,
+        }
+    }
+}
+
+/// Runs the loops that write to the servers. Returns only if one of them has panicked.
+async fn run_loops(context: Context, cluster: watch::Receiver<Cluster>, is_written: watch::Sender<bool>) {
+    let mut tasks = JoinSet::new();
     let cluster = owners::store::watch(&context, cluster, &mut tasks).await;
 
     let (groups_sender, groups) = watch::channel(None);
     tasks.spawn(endpoints::run(context.clone(), cluster.clone(), groups_sender));
-    tasks.spawn(config::run(context.clone(), cluster.clone(), groups.clone()));
+    tasks.spawn(config::run(context.clone(), cluster.clone(), groups.clone(), is_written));
     tasks.spawn(access::tokens::run(context.clone(), cluster.clone()));
     tasks.spawn(enrolment::run(context.clone(), cluster.clone()));
     tasks.spawn(sync::to_catalog::run(context.clone(), cluster.clone(), groups));

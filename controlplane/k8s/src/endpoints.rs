@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -20,11 +19,11 @@ use crate::new_ports::{NewPorts, POLL_PAUSE};
 use crate::pod::NodeState;
 use crate::pod::registration::{Group, Registration, register};
 use crate::pod::selection::ServiceIndex;
+use crate::pod_tokens;
 use crate::report::Problem;
 use crate::servers::Servers;
 use crate::settings::Settings;
 use crate::slices::{Listed, Meshed, Slices};
-use crate::webhook::login::token_description;
 
 /// The endpoints of all Services at one moment. Cheap to clone.
 #[derive(Clone, Default)]
@@ -310,16 +309,8 @@ pub(crate) async fn run(
 }
 
 /// Deletes up to `DELETIONS_MAX` ACL tokens of pods that have ended or were deleted. A token's accessor ID is its pod's
-/// UID. A pod cannot log in again, so its token stays as long as the pod does.
+/// UID.
 async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Instant) -> Result<(), Error> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Token {
-        #[serde(rename = "AccessorID")]
-        accessor: String,
-        description: String,
-    }
-
     // Without ACLs, there are no tokens.
     if context.settings.bootstrap_token.is_none() {
         pods.gone.clear();
@@ -331,12 +322,8 @@ async fn delete_tokens(context: &Context, pods: &mut Pods, next_sweep: &mut Inst
         // A pod gets its token only after this loop has registered it, so the loop knows the pods of all tokens.
         let known: BTreeSet<_> =
             pods.cluster.pods.values().filter(|pod| !pod.has_ended).map(|pod| pod.uid.as_str()).collect();
-        let prefix = token_description(&context.settings, "");
-        for token in context.servers.get::<Vec<Token>>("/v1/acl/tokens").await? {
-            if token.description.starts_with(&prefix) && !known.contains(token.accessor.as_str()) {
-                pods.gone.insert(token.accessor);
-            }
-        }
+        let stored = pod_tokens::list(context).await?;
+        pods.gone.extend(stored.into_iter().filter(|uid| !known.contains(uid.as_str())));
         *next_sweep = Instant::now() + SWEEP_PAUSE;
     }
 

@@ -145,6 +145,15 @@ impl Retries {
     }
 }
 
+/// A loop that was stopped no longer fails.
+impl Drop for Retries {
+    fn drop(&mut self) {
+        if self.failures > 0 {
+            self.reporter.0.send_modify(|findings| drop(findings.failures.remove(&self.name)));
+        }
+    }
+}
+
 /// Keeps the ConfigMap current, and creates Events. Never returns.
 pub(crate) async fn publish(context: Context, replica: String) {
     let mut receiver = context.reporter.0.subscribe();

@@ -105,6 +105,10 @@ fn field(secret: &Object, key: &str) -> Result<String, Error> {
     text.ok_or_else(|| Error::Invalid(format!("the Secret {} has no text under the key {key}", secret.key())))
 }
 
+fn new_key() -> String {
+    STANDARD.encode(rand::random::<[u8; 32]>())
+}
+
 fn new_token() -> String {
     uuid::Uuid::new_v4().to_string()
 }
@@ -117,7 +121,7 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
     let secrets = Secrets { kubernetes, settings };
 
     if let Some(place) = &settings.join_secret {
-        secrets.value(place, || STANDARD.encode(rand::random::<[u8; 32]>())).await?;
+        secrets.value(place, new_key).await?;
     }
     let servers_ca = match &settings.tls {
         Some(tls) => Some(secrets.certify_agents(tls).await?),
@@ -126,12 +130,16 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
 
     // With ACLs, every role gets a Secret with a token. The controller keeps only its own token.
     let mut token = None;
+    let mut pod_token_key = None;
     if let Some(place) = &settings.bootstrap_token {
         secrets.value(place, new_token).await?;
         for role in &settings.agent_tokens {
             secrets.token(role).await?;
         }
         token = Some(secrets.token(tokens::CONTROLLER).await?);
+
+        let place = SecretKey { name: settings.own("pod-token-key").name, key: "key".to_owned(), generate: true };
+        pod_token_key = Some(Secret::from(secrets.value(&place, new_key).await?.as_str()));
     }
 
     Ok(Context {
@@ -140,6 +148,7 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
         servers: Servers::new(settings, servers_ca.as_deref())?.with_token(token),
         servers_ca: servers_ca.map(Into::into),
         authority: Arc::new(secrets.authority(&settings.own(CONTROLLER_CA).name, "weft controller CA").await?),
+        pod_token_key,
         reporter: Reporter::default(),
     })
 }
@@ -176,7 +185,7 @@ async fn create_tokens(context: &Context, bootstrap_token: &SecretKey) -> Result
 
 /// Reserves the cluster name in the KV store. Fails if the servers belong to another datacenter, or if another
 /// installation has the name: each would remove what the other has written.
-async fn claim_name(context: &Context) -> Result<(), Error> {
+pub(crate) async fn claim_name(context: &Context) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, .. } = context;
     let datacenters: Vec<String> = servers.get("/v1/catalog/datacenters").await?;
     // The servers list their own datacenter first.

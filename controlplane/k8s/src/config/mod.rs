@@ -121,6 +121,7 @@ pub(crate) async fn run(
     context: Context,
     mut cluster: watch::Receiver<Cluster>,
     mut groups: watch::Receiver<Option<Arc<Groups>>>,
+    is_written: watch::Sender<bool>,
 ) {
     // Without the watches of resources, all of their entries would look deleted.
     if !context.settings.inject.enabled {
@@ -165,6 +166,7 @@ pub(crate) async fn run(
             }
         }
         retries.succeeded();
+        is_written.send_replace(true);
 
         // Wait for a change that matters, a retry or the next audit. The endpoints in a namespace outside the mesh matter
         // only if a route or a grant can make them backends.

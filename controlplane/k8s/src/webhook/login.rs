@@ -5,8 +5,7 @@ use http::{Method, StatusCode};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use weft_model::ErrorCode;
-use weft_model::acl::{Template, is_service_identity};
+use weft_model::acl::is_service_identity;
 use weft_model::catalog::ServiceKind;
 use weft_model::names::namespace::{join, split};
 use weft_model::secret::Secret;
@@ -19,11 +18,11 @@ use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT, TOKEN_REVIEW};
 use crate::kubernetes::{Key, Labels, Object};
 use crate::lenient;
 use crate::names::{self, POD_UID_META};
-use crate::owners::mirroring::is_in_default;
 use crate::owners::store;
 use crate::owners::uses::Subject;
-use crate::pod::Pod;
-use crate::settings::{Settings, may_use};
+use crate::pod::{Pod, Workload};
+use crate::pod_tokens;
+use crate::settings::may_use;
 
 /// The audience of the tokens with which pods log in. The API server accepts no token with this audience.
 pub(crate) const AUDIENCE: &str = "weft";
@@ -50,9 +49,18 @@ struct Login {
     bearer_token: Secret,
 }
 
-/// The description of a pod's token. With an empty pod, it is the start of the descriptions of all such tokens.
-pub(crate) fn token_description(settings: &Settings, pod: &str) -> String {
-    format!("proxy in the Kubernetes cluster {}, of the pod {pod}", settings.cluster)
+/// What decides the identities of a pod, besides its namespace.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Role {
+    service: String,
+    is_terminating_gateway: bool,
+}
+
+impl Role {
+    pub(crate) fn new(service: String, workload: &Workload) -> Self {
+        let kind = workload.gateway.as_ref().map(|gateway| gateway.kind);
+        Self { service, is_terminating_gateway: kind == Some(ServiceKind::TerminatingGateway) }
+    }
 }
 
 /// Logs in with the controller at `url`. The inner error says why the pod has to try again later.
@@ -84,36 +92,8 @@ pub(super) async fn credentials(context: &Context, pod: &Key, uid: &str) -> Resu
     let services = identities(context, pod, uid).await.map_err(unavailable)?;
     let services =
         services.map_err(|why| (StatusCode::SERVICE_UNAVAILABLE, format!("the pod {pod} is not registered: {why}")))?;
-    let mut token = Secret::default();
-    if context.settings.bootstrap_token.is_some() {
-        token = create_token(context, pod, uid, &services).await.map_err(unavailable)?;
-    }
+    let token = pod_tokens::issue(context, pod, uid, &services).await.map_err(unavailable)?;
     Ok(Credentials { token, ca: context.servers_ca.as_deref().unwrap_or_default().to_owned() })
-}
-
-async fn create_token(context: &Context, pod: &Key, uid: &str, services: &[String]) -> Result<Secret, Error> {
-    let Context { settings, servers, .. } = context;
-    let identities: Vec<_> = services.iter().map(|name| json!({"ServiceName": name})).collect();
-    // With the UID of the pod as its accessor ID, a pod has one token at a time.
-    let description = token_description(settings, &pod.to_string());
-    let plain = json!({"AccessorID": uid, "Description": description, "Local": true, "ServiceIdentities": identities});
-    let mut wanted = plain.clone();
-    // Whoever can create a pod can read its token, and could register the addresses of other tenants with it.
-    if settings.enforces_owners() || !is_in_default(&services[0]) {
-        wanted["TemplatedPolicies"] = json!([{"TemplateName": Template::Proxy.as_str()}]);
-    }
-
-    servers.delete_token(uid).await?;
-    let token = match servers.create_token(&wanted).await {
-        // Older servers lack the templated policy.
-        Err(Error::Status { code: Some(ErrorCode::TooEarly | ErrorCode::UnknownTemplate), .. })
-            if is_in_default(&services[0]) =>
-        {
-            servers.create_token(&plain).await?
-        }
-        outcome => outcome?,
-    };
-    Ok(token.secret_id.as_str().into())
 }
 
 /// The pod for which a token was issued.
@@ -169,9 +149,7 @@ async fn identities(context: &Context, key: &Key, uid: &str) -> Result<Result<Ve
         return Ok(Err("\"kubectl describe pod\" and \"weft k8s check\" show the reason".to_owned()));
     }
 
-    let is_terminating = workload.gateway.is_some_and(|gateway| gateway.kind == ServiceKind::TerminatingGateway);
-    let linked = if is_terminating { linked_services(context, &service).await? } else { Vec::new() };
-    permitted_identities(context, &namespace, service, linked).await
+    permitted_identities(context, &namespace, Role::new(service, &workload)).await
 }
 
 /// Whether the catalog has a proxy with this ID for the pod with this UID.
@@ -195,17 +173,15 @@ async fn is_registered(context: &Context, node: &str, proxy_id: &str, uid: &str)
     Ok(registered_uid.is_some_and(|registered| registered == uid))
 }
 
-/// Returns a pod's own service, followed by the `linked` services that its namespace may use. The inner error says why
-/// the pod gets no identity at all.
-///
-/// `linked` are the services behind a terminating gateway. Those that are not permitted are silently left out.
-async fn permitted_identities(
+/// Returns a pod's own service, and for a terminating gateway also the linked services that its namespace may use. The inner
+/// error says why the pod gets no identity at all.
+pub(crate) async fn permitted_identities(
     context: &Context,
     namespace: &Object,
-    service: String,
-    linked: Vec<String>,
+    Role { service, is_terminating_gateway }: Role,
 ) -> Result<Result<Vec<String>, String>, Error> {
     let Context { settings, servers, .. } = context;
+    let linked = if is_terminating_gateway { linked_services(context, &service).await? } else { Vec::new() };
     let mut services = vec![service];
     services.extend(linked.into_iter().filter(|name| may_use(namespace, name).is_ok()));
 
