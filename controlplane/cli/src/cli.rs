@@ -296,7 +296,7 @@ mod tests {
             let examples = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             for example in examples.lines().filter(|line| line.starts_with("  weft ")) {
                 let words = words(example).into_iter().map(Into::into);
-                assert!(matches!(crate::usage::parse(words), crate::usage::Parsed::Run(_)), "{example}");
+                assert!(matches!(crate::usage::parse(words), crate::usage::Parsed::Run(..)), "{example}");
                 // An explanation after an example command needs a `#`, because a shell would otherwise pass it as
                 // arguments.
                 let is_explained = example.trim().split("  ").skip(1).any(|part| !part.trim().is_empty());

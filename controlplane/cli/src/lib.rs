@@ -27,6 +27,7 @@ mod view;
 mod wait;
 
 use weft_client::env::Env;
+use weft_client::failure::Failure;
 
 use crate::usage::Parsed;
 
@@ -40,11 +41,17 @@ pub fn command_tree() -> clap::Command {
 #[must_use]
 pub fn run() -> u8 {
     let outcome = match usage::parse(std::env::args_os()) {
-        Parsed::Run(cli) => cli.run(&Env::read()),
+        Parsed::Run(cli, matches) => environment(&matches).and_then(|env| cli.run(&env)),
         Parsed::Answered(code) => Ok(code),
     };
     outcome.unwrap_or_else(|failure| {
         eprintln!("{failure}");
         failure.code
     })
+}
+
+fn environment(matches: &clap::ArgMatches) -> Result<Env, Failure> {
+    let mut env = Env::read();
+    env.tunnel = kubeconfig::open_tunnel(matches, &env)?;
+    Ok(env)
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory, FromArgMatches};
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use weft_client::failure::{DONE, FAILED, NO_COMMAND};
 
 use crate::cli::Cli;
@@ -11,7 +11,7 @@ use crate::{argv, help, path_args};
 
 /// The result of parsing the command line.
 pub(crate) enum Parsed {
-    Run(Box<Cli>),
+    Run(Box<Cli>, ArgMatches),
     /// A help text or an error was printed; this is the exit code of `weft`.
     Answered(u8),
 }
@@ -29,8 +29,8 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Parsed {
         return Parsed::Answered(FAILED);
     }
 
-    match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
-        Ok(cli) => Parsed::Run(Box::new(cli)),
+    match matches.and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches))) {
+        Ok((cli, matches)) => Parsed::Run(Box::new(cli), matches),
         Err(error) if error.kind() == ErrorKind::DisplayVersion => parse(["weft", "version"].map(OsString::from)),
         Err(error) => {
             let words = Vec::from_iter(given.iter().skip(1).map_while(|word| word.to_str()));

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal as _;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use weft_model::go_text::boolean;
+use weft_model::secret::Secret;
 
 use crate::failure::Failure;
 
@@ -16,6 +18,20 @@ pub struct Env {
     pub is_consul: bool,
     /// Standard error is a terminal, so a person reads the errors, and no script.
     pub is_terminal: bool,
+    /// Set if the command's requests go to the servers in a Kubernetes cluster.
+    pub tunnel: Option<Tunnel>,
+}
+
+/// A local address of this process, which forwards requests through the API server of Kubernetes.
+#[derive(Clone)]
+pub struct Tunnel {
+    pub address: SocketAddr,
+    /// The token that the local address requires.
+    pub key: Secret,
+    /// The mesh namespace of the names that have none; empty if none applies.
+    pub namespace: String,
+    /// The mesh namespace to which reports are limited.
+    pub only: Option<String>,
 }
 
 impl Env {
@@ -27,7 +43,7 @@ impl Env {
         let variables =
             std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
         let is_consul = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("consul"));
-        Self { variables: variables.collect(), is_consul, is_terminal: std::io::stderr().is_terminal() }
+        Self { variables: variables.collect(), is_consul, is_terminal: std::io::stderr().is_terminal(), tunnel: None }
     }
 
     /// The value of `WEFT_<name>` or `CONSUL_<name>`. An empty variable counts as not set.

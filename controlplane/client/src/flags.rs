@@ -3,7 +3,7 @@
 use weft_model::secret::Secret;
 
 use crate::credentials::{self, TokenSource};
-use crate::env::Env;
+use crate::env::{Env, Tunnel};
 use crate::failure::Failure;
 use crate::notice::Notices;
 use crate::tls::{Tls, TlsFlags, TlsSettings};
@@ -19,6 +19,10 @@ pub struct HttpFlags {
     /// 127.0.0.1:8500]
     #[arg(long, value_name = "ADDRESS")]
     pub http_addr: Option<String>,
+    /// Kubeconfig context whose servers to use; a SERVICE may then be deploy/NAME or svc/NAME [env: WEFT_CONTEXT] [default:
+    /// for reads, the current context if there is no agent]
+    #[arg(long, value_name = "NAME")]
+    context: Option<String>,
     /// ACL token to send [env: WEFT_HTTP_TOKEN, CONSUL_HTTP_TOKEN]
     #[arg(long, value_name = "TOKEN")]
     token: Option<Secret>,
@@ -32,7 +36,7 @@ pub struct HttpFlags {
     #[arg(long)]
     stale: bool,
     /// Namespace of the services that are named without one [env: WEFT_NAMESPACE, CONSUL_NAMESPACE]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, short = 'n', value_name = "NAME")]
     namespace: Option<String>,
     /// Accepted for compatibility with Consul: "default" is the only partition
     #[arg(long, value_name = "NAME", hide = true)]
@@ -49,6 +53,11 @@ impl HttpFlags {
     /// The address is invalid, a file cannot be read, or a partition other than "default" was given.
     pub fn client(&self, env: &Env) -> Result<Client, Failure> {
         only_default("partition", &self.partition, env)?;
+        if let Some(tunnel) = &env.tunnel
+            && self.http_addr.is_none()
+        {
+            return self.client_through(tunnel, env);
+        }
 
         let security = if env.switch("HTTP_SSL")? == Some(true) { Security::Tls } else { Security::Plain };
         let text = non_empty(&self.http_addr).or_else(|| env.get("HTTP_ADDR")).unwrap_or(DEFAULT_HOST);
@@ -79,9 +88,30 @@ impl HttpFlags {
         })
     }
 
+    /// Builds a client that sends its requests into a tunnel. The address and credentials of an agent do not apply to it.
+    ///
+    /// # Errors
+    /// As [`Self::client`].
+    pub fn client_through(&self, tunnel: &Tunnel, env: &Env) -> Result<Client, Failure> {
+        let flags = Self {
+            http_addr: Some(tunnel.address.to_string()),
+            datacenter: self.datacenter.clone(),
+            stale: self.stale,
+            ..Self::default()
+        };
+        let client = Client { is_terminal: env.is_terminal, ..flags.client(&Env::default())? };
+        Ok(client.with_token("your rights in Kubernetes", Some(tunnel.key.reveal())).in_namespace(&tunnel.namespace))
+    }
+
+    /// The kubeconfig context that the user has chosen. The address or the credentials of an agent override the variable.
+    pub fn context<'a>(&'a self, env: &'a Env) -> Option<&'a str> {
+        let variable = if self.names_agent(env) { None } else { env.plain("WEFT_CONTEXT") };
+        non_empty(&self.context).or(variable)
+    }
+
     /// Whether a flag or a variable shows that the user means a cluster: its address, a datacenter, or credentials.
     pub fn names_cluster(&self, env: &Env) -> bool {
-        self.datacenter.is_some() || self.names_agent(env)
+        self.datacenter.is_some() || env.tunnel.is_some() || self.names_agent(env)
     }
 
     /// Like [`Self::names_cluster`], but a datacenter alone does not count.

@@ -1,13 +1,13 @@
 //! A service that an argument of a command names.
 
 use std::fmt;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use super::Client;
 
 /// `NAME` or `NAMESPACE/NAME`. It cannot be compared with a name in a response before it has its namespace.
 #[derive(Clone, Debug)]
-pub struct ServiceArg(String, OnceLock<String>);
+pub struct ServiceArg(String, Arc<OnceLock<String>>);
 
 impl ServiceArg {
     /// The text for a request, to which the agent adds the request's namespace.
@@ -16,7 +16,7 @@ impl ServiceArg {
         self.1.get().unwrap_or(&self.0)
     }
 
-    /// Gives an argument such as `deploy/web` the name of its service.
+    /// Gives an argument such as `deploy/web`, and its clones, the name of its service.
     pub fn stands_for(&self, service: String) {
         self.1.get_or_init(|| service);
     }
@@ -30,7 +30,7 @@ impl ServiceArg {
 
 impl From<String> for ServiceArg {
     fn from(given: String) -> Self {
-        Self(given, OnceLock::new())
+        Self(given, Arc::default())
     }
 }
 

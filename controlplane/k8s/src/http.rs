@@ -141,7 +141,7 @@ impl Http {
 }
 
 /// The message of an error response. Kubernetes and the controller wrap it in JSON, and older servers send plain text.
-fn error_message(body: &[u8]) -> String {
+pub(crate) fn error_message(body: &[u8]) -> String {
     #[derive(Deserialize)]
     struct ErrorBody {
         message: String,

@@ -74,7 +74,9 @@ async fn candidates(kubernetes: &Kubernetes, namespace: &str) -> Result<Vec<Sett
     let config_maps = kubernetes.list(&CONFIG_MAP, namespace, SETTINGS_LABELS).await?;
     let parse = |config_map: &Object| Settings::parse(config_map.config_value("settings.json"));
     if let [only] = &config_maps[..] {
-        return Ok(vec![parse(only)?]);
+        // Settings must not point a command to the Secrets of another namespace.
+        let settings = parse(only)?;
+        return Ok(if settings.namespace == only.namespace() { vec![settings] } else { Vec::new() });
     }
 
     let mut installations = Vec::new();

@@ -29,6 +29,8 @@ Examples:
 
 The command is terminated when the lock is lost, which may be noticed late. Work that must not be done
 twice needs the key's LockIndex as a fencing token.")]
+// As in Consul, -n is the number of holders.
+#[command(mut_arg("namespace", |flag| flag.short(None)))]
 pub(crate) struct Lock {
     /// Prefix of the lock's keys in the key/value store
     #[arg(value_name = "PREFIX")]

@@ -5,11 +5,11 @@ use weft_api::wire::edges::{CalledRow, EdgesAnswer};
 use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, Json, ServiceArg};
+use weft_client::{Client, HttpFlags, Json, ServiceArg};
 use weft_policy::observed::TrafficStats;
 use weft_policy::verdicts::Health;
 
-use crate::kubeconfig::{Connection, MeshFlags};
+use crate::kubeconfig::Connection;
 use crate::labels;
 use crate::output::{self, or_empty};
 use crate::traffic_stats::{self, CallFlags};
@@ -35,7 +35,7 @@ pub(crate) struct Stat {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 const TCP_HINT: &str =
@@ -56,8 +56,7 @@ struct Row {
 
 impl Stat {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let connection =
-            self.mesh.connect(env, self.services.iter().chain(&self.calls.from).chain(&self.calls.to)).await?;
+        let connection = Connection::new(&self.http, env)?;
         self.view.show(async || self.read(&connection).await).await
     }
 

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use http::StatusCode;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Client, ClientError, encode_segment};
+use weft_client::{Client, ClientError, HttpFlags, encode_segment};
 use weft_host::http_settings;
 use weft_http::{Loopback, Router};
 use weft_model::ErrorCode;
 
-use crate::kubeconfig::MeshFlags;
 use crate::{browser, output};
 
 /// Open the web UI in a browser, logged in with your token or kubeconfig
@@ -32,23 +31,21 @@ pub(crate) struct Ui {
     #[arg(long)]
     no_browser: bool,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 impl Ui {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
         let port = self.port.unwrap_or_default();
-        let connection = self.mesh.connect_at(env, &[], port).await?;
-        let page = first_page(&connection.client);
-        #[cfg(feature = "k8s")]
-        if let Some(forwarder) = &connection.forwarder {
-            return self.show(env, forwarder.server.address, &page, forwarder.key.reveal()).await;
+        let client = self.http.client(env)?;
+        let page = first_page(&client);
+        if let Some(tunnel) = &env.tunnel {
+            return self.show(env, tunnel.address, &page, tunnel.key.reveal()).await;
         }
 
         // Serves the UI on a loopback port, and relays its API requests with this command's token.
-        check_token(&connection.client).await?;
+        check_token(&client).await?;
         let key = uuid::Uuid::new_v4().to_string();
-        let client = connection.client;
         let api = Router::new(move |request| Box::pin(client.clone().relay(request)));
 
         let settings =

@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Client, ClientError, Request, ServiceArg};
+use weft_client::{Client, ClientError, HttpFlags, Request, ServiceArg};
 use weft_model::{ErrorCode, ServiceName};
 use weft_policy::observed::proxies::AllProxies;
 use weft_policy::verify::report::{Check, CheckResult, Outcome, Problem, Verification};
 
-use crate::kubeconfig::{Connection, MeshFlags};
+use crate::kubeconfig::Connection;
 use crate::output::{self, Format, FormatFlag};
 use crate::view::FOUND_FAULT;
 
@@ -44,12 +44,12 @@ pub(crate) struct Verify {
     #[command(flatten)]
     format: FormatFlag,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 impl Verify {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let connection = self.mesh.connect(env, self.service.iter()).await?;
+        let connection = Connection::new(&self.http, env)?;
         let client = connection.client.clone().expecting_filtered();
         let verification: Verification = match &self.service {
             Some(service) => self.request(&client, service.given()).read().await.context("Error verifying")?,

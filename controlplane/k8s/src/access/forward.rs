@@ -6,13 +6,28 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use http::{HeaderValue, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
 use weft_http::{Body, BoxError, Loopback, Router};
+use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
 use super::{Access, TOKEN_HEADER};
-use crate::http::{Error, with_causes};
+use crate::http::{Error, JSON, error_message, with_causes};
+
+/// The largest request is the restore of a snapshot.
+const BODY_BYTES_MAX: usize = 1 << 30;
+
+/// How a [`Forwarder`] treats requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Forwarding {
+    /// The local port; 0 for a free one.
+    pub port: u16,
+    /// Whether requests other than reads pass.
+    pub allows_writes: bool,
+    /// Whether Services get their DNS names. Stored data, such as keys and exported entries, must pass unchanged.
+    pub translates_names: bool,
+}
 
 /// Serves until it is dropped.
 pub struct Forwarder {
@@ -22,29 +37,41 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Listens on a port, or with 0 on a free one.
+    /// Listens on the loopback address.
     ///
     /// # Errors
     /// The port cannot be opened.
-    pub async fn start(access: Arc<Access>, port: u16) -> Result<Self, Error> {
+    pub async fn start(access: Arc<Access>, forwarding: Forwarding) -> Result<Self, Error> {
         let key = Secret::from(uuid::Uuid::new_v4().to_string().as_str());
         let [files, api] = [false, true].map(|has_key| {
             let access = Arc::clone(&access);
-            Router::new(move |request| Box::pin(answer(Arc::clone(&access), request, has_key)))
+            Router::new(move |request| Box::pin(answer(Arc::clone(&access), forwarding, request, has_key)))
         });
-        let server = Loopback::start(port, key.reveal(), files, api).await;
+        let server = Loopback::start(forwarding.port, key.reveal(), files, api).await;
         Ok(Self { server: server.map_err(|error| Error::Invalid(error.to_string()))?, key })
     }
 }
 
-async fn answer(access: Arc<Access>, request: Request<Body>, has_key: bool) -> Response<Body> {
+async fn answer(access: Arc<Access>, forwarding: Forwarding, request: Request<Body>, has_key: bool) -> Response<Body> {
     // No path may lead out of the API server's proxy.
     let path = percent_encoding::percent_decode_str(request.uri().path()).decode_utf8_lossy().into_owned();
     if path.split('/').any(|segment| segment == "..") {
         return Loopback::error(StatusCode::FORBIDDEN, "A path must not have the segment \"..\"".to_owned());
     }
-    let response = forward(&access, request, has_key).await;
+    if request.method() != Method::GET && !forwarding.allows_writes {
+        return Loopback::error(StatusCode::PRECONDITION_REQUIRED, needs_context());
+    }
+
+    let response = forward(&access, forwarding, request, has_key).await;
     response.unwrap_or_else(|error| Loopback::error(StatusCode::BAD_GATEWAY, with_causes(&*error)))
+}
+
+fn needs_context() -> String {
+    let current = kube::config::Kubeconfig::read().ok().and_then(|config| config.current_context);
+    format!(
+        "no agent runs on this machine. To send this request to the Kubernetes cluster, add --context {}, or set WEFT_CONTEXT",
+        current.as_deref().unwrap_or("NAME")
+    )
 }
 
 /// Sends a request to the servers through the API server's proxy. `has_key` means that the client has presented the
@@ -52,11 +79,20 @@ async fn answer(access: Arc<Access>, request: Request<Body>, has_key: bool) -> R
 ///
 /// DNS names of Services (`web.shop.svc`) in the path and query become the names of their resolvers in the mesh. Only
 /// the responses of `/v1/weft/` are translated back.
-async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) -> Result<Response<Body>, BoxError> {
+async fn forward(
+    access: &Arc<Access>,
+    forwarding: Forwarding,
+    request: Request<Body>,
+    has_key: bool,
+) -> Result<Response<Body>, BoxError> {
     let (head, body) = request.into_parts();
     let target = head.uri.path_and_query().map_or("/", |target| target.as_str());
-    let has_names = target.starts_with("/v1/weft/");
-    let target = if target.starts_with("/v1/") { with_own_names(target, &access.owner) } else { target.to_owned() };
+    let has_names = forwarding.translates_names && target.starts_with("/v1/weft/");
+    let target = if forwarding.translates_names && target.starts_with("/v1/") {
+        with_own_names(target, &access.owner)
+    } else {
+        target.to_owned()
+    };
 
     let mut outer = Request::builder().method(head.method).uri(format!("{}{target}", access.api));
     for (name, value) in &head.headers {
@@ -67,8 +103,16 @@ async fn forward(access: &Arc<Access>, request: Request<Body>, has_key: bool) ->
     if has_key {
         outer = outer.header(TOKEN_HEADER, access.token().await?.reveal());
     }
-    let body = Limited::new(body, Loopback::BODY_BYTES_MAX).collect().await?.to_bytes();
-    let (mut head, body) = access.kubernetes.http().client.send(outer.body(body.to_vec().into())?).await?.into_parts();
+    let limit = if has_key { BODY_BYTES_MAX } else { 0 };
+    let body = Limited::new(body, limit).collect().await?.to_bytes();
+    let (mut head, body) =
+        access.kubernetes.http().client.send(outer.body(Vec::from(body).into())?).await?.into_parts();
+
+    // The API server wraps its own errors, such as a refusal of RBAC, in a Status object.
+    let is_json = head.headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind == JSON);
+    if is_json && matches!(head.status.as_u16(), 401 | 403 | 503) && !head.headers.contains_key(ErrorCode::HEADER) {
+        return Ok(Loopback::error(head.status, error_message(&body.collect().await?.to_bytes())));
+    }
 
     // The API server writes its own path into redirects and into the links of pages.
     if let Some((_, location)) =

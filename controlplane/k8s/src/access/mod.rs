@@ -17,7 +17,7 @@ use serde_json::Value;
 use weft_model::names::namespace::{DEFAULT, FULL_NAMES};
 use weft_model::secret::Secret;
 
-pub use forward::Forwarder;
+pub use forward::{Forwarder, Forwarding};
 
 use crate::http::{Error, Request, unless};
 use crate::installation::Installation;
@@ -34,6 +34,15 @@ const TOKEN_HEADER: &str = "x-consul-token";
 
 /// The age at which a command reads its token again, which the controller replaces every hour.
 const TOKEN_AGE_MAX: Duration = Duration::from_secs(60);
+
+/// The token that a user acts with who may read several.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Rights {
+    /// That of the role `edit` or `view`, which changes nothing.
+    Observer,
+    /// The management token.
+    Widest,
+}
 
 /// One user's access to the servers, through the proxy of the API server.
 pub struct Access {
@@ -54,17 +63,25 @@ impl Access {
     ///
     /// # Errors
     /// The user may read no token.
-    pub async fn open(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<Self, Error> {
+    pub async fn open(kubernetes: &Kubernetes, namespace: Option<&str>, rights: Rights) -> Result<Self, Error> {
         let is_chosen = namespace.is_some();
         let namespace = namespace.unwrap_or_else(|| kubernetes.namespace());
 
         let mesh_wide = async {
             let installation = Installation::of(kubernetes, namespace).await?;
-            if is_chosen {
+            if is_chosen && rights == Rights::Observer {
                 // Fails if the chosen namespace is not in the mesh.
                 of_mesh(kubernetes, &installation.settings, namespace).await?;
             }
-            let access = Self::to_all(&installation).await?;
+            let access = match rights {
+                Rights::Observer => Self::to_all(&installation).await?,
+                Rights::Widest => Self::widest(&installation).await?,
+            };
+
+            // The services of machines can be in a namespace that only the mesh has.
+            if is_chosen && let Err(Error::Invalid(_)) = of_mesh(kubernetes, &installation.settings, namespace).await {
+                return Ok(Self { namespace: namespace.to_owned(), mirror: namespace.to_owned(), ..access });
+            }
             access.within(&installation.settings, namespace).await
         };
         let refusal = match mesh_wide.await {
@@ -102,6 +119,16 @@ impl Access {
         // Fail now if the user may not read the token.
         access.token().await?;
         Ok(access)
+    }
+
+    /// Like [`Self::to_all`], but prefers the management token.
+    pub(crate) async fn widest(installation: &Installation<'_>) -> Result<Self, Error> {
+        let access = Self::with_management_token(installation.kubernetes, &installation.settings);
+        access.check_servers()?;
+        match unless(StatusCode::FORBIDDEN, access.token().await)? {
+            Some(_) => Ok(access),
+            None => Self::to_all(installation).await,
+        }
     }
 
     /// # Errors

@@ -41,6 +41,18 @@ impl Kubernetes {
     /// # Errors
     /// There is no usable configuration.
     pub async fn connect(context: Option<&str>) -> Result<Self, Error> {
+        Self::with_read_timeout(context, Some(READ_TIMEOUT)).await
+    }
+
+    /// Like [`Self::connect`], for forwarded requests: a blocking query or a log can be silent for any time.
+    ///
+    /// # Errors
+    /// There is no usable configuration.
+    pub async fn connect_for_forwarding(context: Option<&str>) -> Result<Self, Error> {
+        Self::with_read_timeout(context, None).await
+    }
+
+    async fn with_read_timeout(context: Option<&str>, read_timeout: Option<Duration>) -> Result<Self, Error> {
         let options = KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
         let mut config = kube::Config::from_kubeconfig(&options)
             .await
@@ -53,7 +65,7 @@ impl Kubernetes {
                 }
             })
             .map_err(Error::Invalid)?;
-        config.read_timeout = Some(READ_TIMEOUT);
+        config.read_timeout = read_timeout;
         Http::new(config).map(Self)
     }
 

@@ -7,13 +7,13 @@ use weft_api::wire::access_logs::{OutsideAnswer, OutsideRow, PlainCallersAnswer,
 use weft_api::wire::edges::{EdgeRow, EdgesAnswer};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Json, ServiceArg, retain_rows};
+use weft_client::{HttpFlags, Json, ServiceArg, retain_rows};
 use weft_model::ServiceName;
 use weft_model::remembered::EdgeKind;
 use weft_policy::verdicts::Health;
 use weft_policy::verdicts::unused::UnusedRow;
 
-use crate::kubeconfig::{Connection, MeshFlags};
+use crate::kubeconfig::Connection;
 use crate::labels;
 use crate::output::{self, printable};
 use crate::remembered::{self, Window};
@@ -62,14 +62,14 @@ pub(crate) struct Edges {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 const PATH: &str = "/v1/weft/edges";
 
 impl Edges {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let connection = self.mesh.connect(env, self.calls.from.iter().chain(&self.calls.to)).await?;
+        let connection = Connection::new(&self.http, env)?;
         if self.forget {
             return memory::forget(&connection.client, &self.calls, &self.callers, self.kind()).await;
         }

@@ -11,11 +11,10 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, HttpFlags};
 use weft_k8s::access::{Access, Forwarder};
-use weft_k8s::{Opening, default_entry, default_rule};
+use weft_k8s::{Kubernetes, Opening, default_entry, default_rule};
 use weft_model::txn::KUBERNETES_OWNER;
 use weft_names::namespace::{ALL, split};
 
-use super::ContextFlag;
 use crate::commands::apply::trial::{self, TrialFlags};
 use crate::output;
 use crate::remembered::{self, Window};
@@ -65,8 +64,6 @@ struct Flags {
     #[command(flatten)]
     trial: TrialFlags,
     #[command(flatten)]
-    context: ContextFlag,
-    #[command(flatten)]
     http: HttpFlags,
 }
 
@@ -80,7 +77,8 @@ struct Session {
 impl Flags {
     /// Connects to the servers: directly if the user has given their address, and otherwise through the API server.
     async fn open(&self, env: &Env) -> Result<Session, Failure> {
-        let kubernetes = self.context.connect().await?;
+        let context = self.http.context(env).or_else(|| env.plain("WEFT_CONTEXT"));
+        let kubernetes = Kubernetes::connect_for_forwarding(context).await.map_err(Failure::new)?;
         let (access, services) = Access::for_trial(&kubernetes, &self.name).await.map_err(Failure::new)?;
         let access = Arc::new(access);
         if self.http.names_agent(env) {
@@ -91,8 +89,8 @@ impl Flags {
                 _forwarder: None,
             });
         }
-        let (client, forwarder) = crate::kubeconfig::forwarded(&self.http, Arc::clone(&access), 0).await?;
-        Ok(Session { access, client: client.without_namespace(), services, _forwarder: Some(forwarder) })
+        let (client, forwarder) = crate::kubeconfig::forwarded(&self.http, Arc::clone(&access), env).await?;
+        Ok(Session { access, client, services, _forwarder: Some(forwarder) })
     }
 
     /// Runs a trial of these entries and prints its report. Returns an exit code after a failed trial or a dry run.

@@ -59,7 +59,7 @@ impl K8s {
 #[derive(Debug, clap::Args)]
 struct ContextFlag {
     /// Context of the kubeconfig file, which KUBECONFIG names [default: the current context]
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", env = "WEFT_CONTEXT", hide_env_values = true)]
     context: Option<String>,
 }
 

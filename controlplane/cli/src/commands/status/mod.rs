@@ -10,12 +10,12 @@ use weft_api::wire::edges::EdgesAnswer;
 use weft_api::wire::topology::Topology;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
-use weft_client::{Client, ClientError, Request};
+use weft_client::{Client, ClientError, HttpFlags, Request};
 use weft_model::{ErrorCode, ServiceName};
 use weft_policy::observed::proxies::AllProxies;
 
 use crate::commands::operator::limits;
-use crate::kubeconfig::{Connection, MeshFlags};
+use crate::kubeconfig::{Connection, in_context};
 use crate::output;
 use crate::view::{View, ViewFlags};
 use parts::{Part, State};
@@ -34,15 +34,15 @@ pub(crate) struct Status {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 const WINDOW: &str = "1m";
 
 impl Status {
     pub(crate) async fn run(&self, env: &Env) -> CommandResult {
-        let connection = self.mesh.connect(env, []).await?;
-        self.view.show(async || read(&connection).await.map(|report| view(report, &self.mesh))).await
+        let connection = Connection::new(&self.http, env)?;
+        self.view.show(async || read(&connection).await.map(|report| view(report, self.http.context(env)))).await
     }
 }
 
@@ -193,10 +193,10 @@ impl Report {
 }
 
 /// Formats the report: a table of the parts, a verdict, and the commands to run next.
-fn view(report: Report, mesh: &MeshFlags) -> View {
+fn view(report: Report, context: Option<&str>) -> View {
     let Report { mut parts, is_complete } = report;
     for command in parts.iter_mut().filter_map(|part| part.next.as_mut()) {
-        *command = mesh.in_context(command);
+        *command = in_context(context, command);
     }
 
     let has_fault = parts.iter().any(|part| matches!(part.state, State::Failing | State::Unknown));
@@ -210,7 +210,7 @@ fn view(report: Report, mesh: &MeshFlags) -> View {
     };
 
     let next = match next_commands(&parts).as_slice() {
-        [] => format!("  {}\n", mesh.in_context("weft stat")),
+        [] => format!("  {}\n", in_context(context, "weft stat")),
         commands => commands.iter().map(|command| format!("  {}\n", output::printable(command))).collect(),
     };
 

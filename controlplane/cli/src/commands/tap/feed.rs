@@ -7,11 +7,11 @@ use tokio::time::timeout;
 use weft_api::wire::access_logs::TapLine;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
-use weft_client::{Json, ServiceArg};
+use weft_client::{HttpFlags, Json, ServiceArg};
 use weft_model::GoDuration;
 use weft_policy::observed::TapStatus;
 
-use crate::kubeconfig::MeshFlags;
+use crate::kubeconfig::Connection;
 use crate::labels;
 
 /// The flags that select the requests of a tap.
@@ -38,7 +38,7 @@ pub(super) struct FeedFlags {
     #[arg(long, value_parser = GoDuration::parse)]
     pub(super) duration: Option<GoDuration>,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 impl FeedFlags {
@@ -49,7 +49,7 @@ impl FeedFlags {
         rate_max: u16,
         receive: impl FnMut(Json<TapLine>) -> Result<bool, Failure> + Send,
     ) -> CommandResult {
-        let connection = self.mesh.connect(env, self.from.iter().chain(&self.to).chain([&self.service])).await?;
+        let connection = Connection::new(&self.http, env)?;
         let client = connection.client.clone();
 
         let request =

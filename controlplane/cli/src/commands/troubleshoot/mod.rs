@@ -14,7 +14,7 @@ use weft_policy::observed::proxies::ProxyRow;
 
 use crate::commands::explain::CallFlags;
 use crate::commands::proxies;
-use crate::kubeconfig::MeshFlags;
+use crate::kubeconfig::in_context;
 use crate::view::{View, ViewFlags};
 
 const PATH: &str = "/v1/weft/troubleshoot";
@@ -60,7 +60,7 @@ pub(crate) struct Troubleshoot {
     #[command(flatten)]
     view: ViewFlags,
     #[command(flatten)]
-    mesh: MeshFlags,
+    http: HttpFlags,
 }
 
 #[derive(Debug, Subcommand)]
@@ -74,14 +74,11 @@ impl Troubleshoot {
         match &self.command {
             Some(OfSidecar::Proxy(proxy)) => proxy.run(env).await,
             Some(OfSidecar::Upstreams(upstreams)) => upstreams.run(env).await,
-            None => {
-                let connection = self.mesh.connect(env, self.from.iter().chain(&self.to)).await?;
-                self.diagnose(&connection.client.clone().expecting_filtered(), connection.is_kubernetes()).await
-            }
+            None => self.diagnose(&self.http.client(env)?.expecting_filtered(), env).await,
         }
     }
 
-    async fn diagnose(&self, client: &Client, is_kubernetes: bool) -> CommandResult {
+    async fn diagnose(&self, client: &Client, env: &Env) -> CommandResult {
         if let Some(to) = &self.to {
             super::explain::refuse_host(to.given())?;
         }
@@ -96,15 +93,16 @@ impl Troubleshoot {
 
             for command in typed.steps.iter_mut().flat_map(|step| &mut step.commands) {
                 if !command.starts_with("weft ") {
-                    *command = self.mesh.in_context(command);
+                    *command = in_context(self.http.context(env), command);
                 }
             }
 
-            let applies = |code: &str| is_kubernetes && typed.steps.iter().any(|step| step.code.as_str() == code);
+            let applies =
+                |code: &str| env.tunnel.is_some() && typed.steps.iter().any(|step| step.code.as_str() == code);
             let hints: String =
                 KUBERNETES_HINTS.iter().filter(|(code, _)| applies(code)).map(|(_, hint)| *hint).collect();
             Ok(View {
-                text: listing::diagnosis(&typed, &self.mesh.http) + &hints,
+                text: listing::diagnosis(&typed, &self.http) + &hints,
                 json: raw,
                 has_fault: typed.verdict != Verdict::Works,
             })

@@ -1,0 +1,159 @@
+//! Decides from the command line whether a command may use a Kubernetes cluster, and with which rights. No IO.
+
+use clap::{ArgMatches, FromArgMatches as _};
+use weft_client::env::Env;
+use weft_client::failure::Failure;
+use weft_client::{HttpFlags, ServiceArg};
+use weft_k8s::access::{Forwarding, Rights};
+
+use super::{innermost, is_given};
+
+/// The commands that act on one agent, on this machine, or on their own token. A tunnel ends at any one of the servers.
+const LOCAL: &[&str] = &[
+    "acl set-agent-token",
+    "connect envoy",
+    "connect grpc",
+    "connect proxy",
+    "connect redirect-traffic",
+    "join",
+    "leave",
+    "login",
+    "logout",
+    "maint",
+    "reload",
+    "services deregister",
+    "services patch",
+    "services register",
+    "transparent",
+];
+/// The commands that wait for a local agent unless they are given a context.
+const DAEMONS: &[&str] = &["lock", "snapshot agent", "watch"];
+/// The commands for which the token of a role is enough.
+const OBSERVERS: &[&str] = &["edges", "stat", "status", "tap", "top", "troubleshoot", "ui"];
+/// The other commands that show Services by their DNS names.
+const REPORTS: &[&str] = &["explain", "verify"];
+/// The commands to which the namespace of a context does not apply.
+const CLUSTER_WIDE: &[&str] =
+    &["acl", "connect ca", "datacenter", "kv", "lock", "machine", "operator", "peering", "session", "snapshot"];
+
+/// How a command reaches the servers in a cluster.
+pub(super) struct Route {
+    /// `None`: the current context, and only if no agent runs on this machine.
+    pub(super) context: Option<String>,
+    pub(super) namespace: Option<String>,
+    pub(super) has_default_namespace: bool,
+    pub(super) rights: Rights,
+    pub(super) forwarding: Forwarding,
+    /// The arguments that may name objects of Kubernetes.
+    pub(super) services: Vec<ServiceArg>,
+}
+
+impl Route {
+    /// `None` if the command needs no servers, or is meant for an agent.
+    pub(super) fn of(matches: &ArgMatches, env: &Env) -> Result<Option<Self>, Failure> {
+        let (words, matches) = innermost(matches);
+        let is_in = |commands: &[&str]| commands.iter().any(|name| words.starts_with(&Vec::from_iter(name.split(' '))));
+        let has_any = |ids: &[&str]| ids.iter().any(|id| is_given(matches, id));
+
+        // A switch has a value even if it is not given, so it tells which commands have the flags.
+        let has_http_flags = matches.ids().any(|id| id == "stale");
+        if !has_http_flags || is_in(&["k8s"]) {
+            return Ok(None);
+        }
+        if has_any(&["context"]) {
+            if is_in(LOCAL) {
+                let command = words.join(" ");
+                return Err(Failure::new(format!("--context: \"weft {command}\" needs one agent: use --http-addr")));
+            }
+            if has_any(&["http_addr"]) || (has_any(&["token", "token_file"]) && !is_in(OBSERVERS)) {
+                return Err(Failure::new(
+                    "--context uses your rights in Kubernetes, so it cannot be used with --http-addr, --token or --token-file",
+                ));
+            }
+        }
+        if is_in(LOCAL) || has_any(&["offline", "base"]) || (is_in(&["lint"]) && has_any(&["snapshot"])) {
+            return Ok(None);
+        }
+
+        let http = HttpFlags::from_arg_matches(matches).map_err(Failure::new)?;
+        let context = http.context(env);
+        let checks_files = is_in(&["lint"]) && has_any(&["files", "file"]);
+        if context.is_none() && (http.names_agent(env) || is_in(DAEMONS) || checks_files) {
+            return Ok(None);
+        }
+
+        let port = if is_in(&["ui"]) { matches.get_one::<u16>("port").copied() } else { None };
+        let services = matches.ids().filter_map(|id| matches.try_get_many::<ServiceArg>(id.as_str()).ok().flatten());
+        Ok(Some(Self {
+            context: context.map(str::to_owned),
+            namespace: Some(http.namespace(env).to_owned()).filter(|name| !name.is_empty()),
+            has_default_namespace: !is_in(CLUSTER_WIDE),
+            rights: if is_in(OBSERVERS) && !has_any(&["forget"]) { Rights::Observer } else { Rights::Widest },
+            forwarding: Forwarding {
+                port: port.unwrap_or_default(),
+                // A write that was meant for a stopped local agent must not change whichever cluster is current.
+                allows_writes: context.is_some() || is_in(&["machine token", "ui"]),
+                translates_names: is_in(OBSERVERS) || is_in(REPORTS),
+            },
+            services: services.flatten().cloned().collect(),
+        }))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+    use crate::cli::Cli;
+
+    fn route(line: &str, env: &Env) -> String {
+        let matches = Cli::command().try_get_matches_from(line.split(' ')).unwrap();
+        match Route::of(&matches, env) {
+            Ok(Some(Route { context, rights, forwarding, .. })) => {
+                let verb = if forwarding.allows_writes { "writes" } else { "reads" };
+                format!("{rights:?} {verb} {}", context.as_deref().unwrap_or("current"))
+            }
+            Ok(None) => "agent".to_owned(),
+            Err(_) => "refused".to_owned(),
+        }
+    }
+
+    #[test]
+    fn only_a_named_context_is_changed() {
+        for (line, wanted) in [
+            ("weft stat", "Observer reads current"),
+            ("weft lint", "Widest reads current"),
+            ("weft machine token", "Widest writes current"),
+            ("weft kv delete a", "Widest reads current"),
+            ("weft kv delete a --context prod", "Widest writes prod"),
+            ("weft kv delete a --context prod --token t", "refused"),
+            ("weft kv get a --token t", "agent"),
+            ("weft lint a.hcl", "agent"),
+            ("weft lint a.hcl --context prod", "Widest writes prod"),
+            ("weft snapshot agent", "agent"),
+            ("weft leave", "agent"),
+            ("weft leave --context prod", "refused"),
+            ("weft keygen", "agent"),
+        ] {
+            assert_eq!(route(line, &Env::default()), wanted, "{line}");
+        }
+    }
+
+    #[test]
+    fn an_agent_overrides_the_variable_but_not_the_flag() {
+        assert_eq!(route("weft kv delete a", &Env::from([("WEFT_CONTEXT", "prod")])), "Widest writes prod");
+        let both = Env::from([("WEFT_CONTEXT", "prod"), ("CONSUL_HTTP_ADDR", "a:1")]);
+        assert_eq!(route("weft kv delete a", &both), "agent");
+        assert_eq!(route("weft kv delete a --context test", &both), "Widest writes test");
+    }
+
+    #[test]
+    fn the_tables_name_commands() {
+        let root = Cli::command();
+        for name in [LOCAL, DAEMONS, OBSERVERS, REPORTS, CLUSTER_WIDE].concat() {
+            assert!(name.split(' ').try_fold(&root, |command, word| command.find_subcommand(word)).is_some(), "{name}");
+        }
+    }
+}
