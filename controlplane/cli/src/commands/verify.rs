@@ -71,7 +71,6 @@ impl Verify {
         request(client, service, self.node.as_deref()).param_if("handshakes", self.handshakes.then_some("true"))
     }
 
-    /// Verifies each service with the calls that it makes, so that no edge is probed twice.
     async fn all_services(&self, connection: &Connection, client: Client) -> Result<Verification, Failure> {
         let listed: AllProxies =
             client.get("/v1/weft/proxies").param("all", "").read().await.context("Error listing proxies")?;
@@ -81,25 +80,32 @@ impl Verify {
         services.retain(|name| connection.shows(name.as_str()) && client.includes(name.as_str()));
 
         let client = client.without_namespace();
-        let requests = services.iter().map(|service| self.outgoing(&client, service));
-        let mut answers = stream::iter(requests).buffered(CONCURRENT_SERVICES);
-        let mut results = Vec::new();
-        while let Some(answer) = answers.next().await {
-            results.extend(answer?);
-        }
-        Ok(Verification::of(results))
+        each(&services, |service| self.request(&client, service)).await.map(Verification::of)
     }
+}
 
-    async fn outgoing(&self, client: &Client, service: &ServiceName) -> Result<Vec<CheckResult>, Failure> {
-        let request = self.request(client, service.as_str()).param("calls", "outgoing");
-        let answer = request.read::<Verification>().await;
-        if let Err(ClientError::Status { code: Some(ErrorCode::Denied), .. }) = answer {
-            let problem =
-                Problem::unknown("the token may not probe it".to_owned(), "Use a token with service:write for it");
-            return Ok(vec![CheckResult::new(Check::Closed, service, Err(problem))]);
-        }
-        Ok(answer.context(format!("Error verifying {service}"))?.results)
+/// Verifies each service with the calls that it makes, so that no edge is probed twice.
+pub(crate) async fn each<'a>(
+    services: &BTreeSet<ServiceName>,
+    request: impl Fn(&str) -> Request<'a>,
+) -> Result<Vec<CheckResult>, Failure> {
+    let requests = services.iter().map(|service| outgoing(request(service.as_str()), service));
+    let mut answers = stream::iter(requests).buffered(CONCURRENT_SERVICES);
+    let mut results = Vec::new();
+    while let Some(answer) = answers.next().await {
+        results.extend(answer?);
     }
+    Ok(results)
+}
+
+async fn outgoing(request: Request<'_>, service: &ServiceName) -> Result<Vec<CheckResult>, Failure> {
+    let answer = request.param("calls", "outgoing").read::<Verification>().await;
+    if let Err(ClientError::Status { code: Some(ErrorCode::Denied), .. }) = answer {
+        let problem =
+            Problem::unknown("the token may not probe it".to_owned(), "Use a token with service:write for it");
+        return Ok(vec![CheckResult::new(Check::Closed, service, Err(problem))]);
+    }
+    Ok(answer.context(format!("Error verifying {service}"))?.results)
 }
 
 /// The request that verifies a service.
@@ -110,25 +116,29 @@ pub(crate) fn request<'a>(client: &'a Client, service: &str, node: Option<&str>)
 /// A line for each result, and one for its fix.
 pub(crate) fn listing(results: &[CheckResult]) -> String {
     let mut lines = Vec::new();
-    for CheckResult { check, outcome, service, from, address, message, fix, .. } in results {
-        let sign = match outcome {
-            Outcome::Verified => '✓',
-            Outcome::Unknown => '?',
-            Outcome::Failed => '✕',
-        };
-        let check = match check {
-            Check::Closed => "closed",
-            Check::Reachable => "reachable",
-        };
-        let subject = match from {
-            Some(from) => format!("{from} → {service}"),
-            None if address.is_empty() => service.to_string(),
-            None => format!("{service} at {address}"),
-        };
-        lines.push(format!("{sign} {check:9}  {subject}: {message}"));
-        lines.extend(fix.iter().map(|fix| format!("  {fix}.")));
+    for result in results {
+        lines.push(headline(result));
+        lines.extend(result.fix.iter().map(|fix| format!("  {fix}.")));
     }
     lines.iter().map(|line| output::printable(line) + "\n").collect()
+}
+
+pub(crate) fn headline(CheckResult { check, outcome, service, from, address, message, .. }: &CheckResult) -> String {
+    let sign = match outcome {
+        Outcome::Verified => '✓',
+        Outcome::Unknown => '?',
+        Outcome::Failed => '✕',
+    };
+    let check = match check {
+        Check::Closed => "closed",
+        Check::Reachable => "reachable",
+    };
+    let subject = match from {
+        Some(from) => format!("{from} → {service}"),
+        None if address.is_empty() => service.to_string(),
+        None => format!("{service} at {address}"),
+    };
+    format!("{sign} {check:9}  {subject}: {message}")
 }
 
 fn summary(results: &[CheckResult]) -> String {

@@ -1,5 +1,5 @@
 //! `weft k8s check` and `weft k8s status`: whether a cluster can take weft, and whether an installation works. They need
-//! only the API server, because the controller reports on the servers.
+//! only the API server, because the controller reports on the servers. [`Mesh`] is for the checks that ask the servers themselves.
 
 mod cluster;
 mod cni;
@@ -9,9 +9,12 @@ mod join_address;
 mod network_policies;
 mod openings;
 mod placement;
+mod proxies;
 mod tenants;
 
 use http::StatusCode;
+
+pub use proxies::Mesh;
 
 use crate::http::Error;
 use crate::installation::Installation;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use weft_client::env::Env;
 use weft_client::failure::{CommandResult, DONE, FAILED, Failure};
 use weft_client::non_empty;
 use weft_k8s::Kubernetes;
@@ -11,6 +12,7 @@ use weft_k8s::check::{self, Line};
 use weft_model::GoDuration;
 
 use super::ContextFlag;
+use super::calls::{self, Depth};
 use crate::output::{self, Format, FormatFlag, printable};
 
 /// The number of details that are printed for one check.
@@ -18,7 +20,7 @@ const DETAILS_MAX: usize = 10;
 
 /// Check the cluster, the control plane and the pods of the mesh, and say how to fix each problem
 ///
-/// The exit code is 1 if a check fails. Warnings do not change it.
+/// The checks include "weft lint" and "weft verify". The exit code is 1 if a check fails. Warnings do not change it.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -29,6 +31,9 @@ pub(crate) struct Check {
     /// Check only whether weft can be installed
     #[arg(long)]
     pre: bool,
+    /// Skip the probes of "weft verify", which take long in a large mesh
+    #[arg(long)]
+    no_probes: bool,
     /// Repeat the checks until none fails, for at most this long
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = GoDuration::parse)]
     wait: GoDuration,
@@ -42,12 +47,13 @@ pub(crate) struct Check {
 }
 
 impl Check {
-    pub(super) async fn run(&self) -> CommandResult {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let kubernetes = self.context.connect().await?;
         let lines = if self.pre {
             check::before_installing(&kubernetes).await
         } else {
-            until_healthy(&kubernetes, non_empty(&self.namespace), self.wait.0).await
+            let depth = if self.no_probes { Depth::Lint } else { Depth::Probes };
+            until_healthy(&kubernetes, non_empty(&self.namespace), self.wait.0, depth, env).await
         };
         match self.format.format {
             Format::Pretty => output::print(&text(&lines))?,
@@ -58,11 +64,22 @@ impl Check {
 }
 
 /// Checks an installation until no check fails or the time is over.
-pub(super) async fn until_healthy(kubernetes: &Kubernetes, namespace: Option<&str>, wait: Duration) -> Vec<Line> {
+pub(super) async fn until_healthy(
+    kubernetes: &Kubernetes,
+    namespace: Option<&str>,
+    wait: Duration,
+    depth: Depth,
+    env: &Env,
+) -> Vec<Line> {
     let start = Instant::now();
     let mut awaited = String::new();
     loop {
-        let lines = check::installation(kubernetes, namespace).await;
+        let mut lines = check::installation(kubernetes, namespace).await;
+        // A broken control plane would explain each failure of these checks.
+        if !has_failed(&lines) {
+            lines.extend(calls::check(kubernetes, namespace, depth, env).await);
+        }
+
         let Some(failed) = lines.iter().find(|line| is_failure(line)) else { return lines };
         if start.elapsed() >= wait {
             return lines;

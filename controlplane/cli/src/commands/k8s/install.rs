@@ -5,11 +5,13 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 use tokio::process::Command;
+use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, FAILED, Failure, plain_io};
 use weft_k8s::{chart, check};
 use weft_model::GoDuration;
 
 use super::ContextFlag;
+use super::calls::Depth;
 use super::check::{has_failed, text, until_healthy};
 use crate::output;
 
@@ -73,7 +75,7 @@ enum ReleaseStatus {
 }
 
 impl Install {
-    pub(super) async fn run(&self) -> CommandResult {
+    pub(super) async fn run(&self, env: &Env) -> CommandResult {
         if let Some(dir) = &self.write_chart {
             return chart::write(dir)
                 .map(|()| DONE)
@@ -96,7 +98,7 @@ impl Install {
             return Ok(DONE);
         }
 
-        let lines = until_healthy(&kubernetes, Some(&self.namespace), self.wait.0).await;
+        let lines = until_healthy(&kubernetes, Some(&self.namespace), self.wait.0, Depth::Proxies, env).await;
         output::print(&text(&lines))?;
         Ok(if has_failed(&lines) { FAILED } else { DONE })
     }

@@ -1,5 +1,6 @@
 //! `weft k8s`: weft on Kubernetes.
 
+mod calls;
 mod check;
 mod closing;
 mod cni;
@@ -41,13 +42,13 @@ pub(crate) enum K8s {
 impl K8s {
     pub(crate) fn run(&self, env: &Env) -> CommandResult {
         match self {
-            Self::Check(check) => run_async(check.run()),
+            Self::Check(check) => run_async(check.run(env)),
             Self::Cni(cni) => run_async(cni.run(env)),
             Self::Controller(controller) => controller.run(env),
             Self::DefaultDeny(deny) => run_async(deny.run(env)),
             Self::RequireMtls(require) => run_async(require.run(env)),
             Self::Uninstall(uninstall) => run_async(uninstall.run()),
-            Self::Install(install) => run_async(install.run()),
+            Self::Install(install) => run_async(install.run(env)),
             Self::Login(login) => run_async(login.run(env)),
             Self::Prober(_) => run_async(prober::Prober::run(env)),
             Self::Status(status) => run_async(status.run()),

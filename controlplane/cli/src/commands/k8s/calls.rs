@@ -1,0 +1,127 @@
+//! The part of `weft k8s check` that asks the servers: connected proxies, `weft lint` and `weft verify`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::time::sleep;
+use weft_client::env::Env;
+use weft_client::failure::Failure;
+use weft_client::{Client, HttpFlags};
+use weft_k8s::Kubernetes;
+use weft_k8s::access::Forwarder;
+use weft_k8s::check::{Finding, Line, Mesh};
+use weft_policy::lint::Severity;
+use weft_policy::observed::proxies::AllProxies;
+use weft_policy::verify::report::Outcome;
+
+use crate::commands::{lint, verify};
+
+const CONNECTED: &str = "all proxies are connected to the servers";
+/// A proxy whose server has restarted connects to another one within this time.
+const RECONNECTION: Duration = Duration::from_secs(6);
+
+/// How much is checked. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Depth {
+    Proxies,
+    Lint,
+    Probes,
+}
+
+pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, depth: Depth, env: &Env) -> Vec<Line> {
+    let mesh = match Mesh::find(kubernetes, namespace).await {
+        Ok(Some(mesh)) => mesh,
+        Ok(None) => return Vec::new(),
+        Err(error) => return vec![line(CONNECTED, Err(Failure::new(error)))],
+    };
+    let (client, _forwarder) = match connect(&mesh, env).await {
+        Ok(connected) => connected,
+        Err(why) => {
+            let remedy = "run the command with access to the servers, which lint and verify need too";
+            return vec![line(CONNECTED, Ok(finding(Vec::new(), vec![format!("not known: {why}")], remedy)))];
+        }
+    };
+
+    let mut lines = vec![line(CONNECTED, disconnected(&mesh, &client).await)];
+    if depth >= Depth::Lint {
+        lines.push(line("lint finds no mistake", mistakes(&client).await));
+    }
+    // Probes would only repeat that a proxy is not connected, for each of its calls.
+    if depth >= Depth::Probes && lines[0].finding.is_none() {
+        lines.push(line(
+            "services are closed to strangers and reachable for their callers",
+            probe(&mesh, &client).await,
+        ));
+    }
+    lines
+}
+
+async fn connect(mesh: &Mesh<'_>, env: &Env) -> Result<(Client, Option<Forwarder>), Failure> {
+    let http = HttpFlags::default();
+    if mesh.has_external_servers() {
+        if !http.names_agent(env) {
+            return Err(Failure::new("the servers are outside the cluster: set WEFT_HTTP_ADDR and WEFT_HTTP_TOKEN"));
+        }
+        return Ok((http.client(env)?.without_namespace().expecting_filtered(), None));
+    }
+
+    let access = mesh.access().await.map_err(Failure::new)?;
+    let (client, forwarder) = crate::kubeconfig::forwarded(&http, access.into(), env).await?;
+    Ok((client, Some(forwarder)))
+}
+
+async fn disconnected(mesh: &Mesh<'_>, client: &Client) -> Result<Option<Finding>, Failure> {
+    let read = async || -> Result<BTreeMap<String, String>, Failure> {
+        mesh.proxy_faults(&proxies(client).await?).await.map_err(Failure::new)
+    };
+
+    let mut faults = read().await?;
+    if !faults.is_empty() {
+        sleep(RECONNECTION).await;
+        let earlier = std::mem::replace(&mut faults, read().await?);
+        faults.retain(|pod, _| earlier.contains_key(pod));
+    }
+
+    let details = faults.iter().map(|(pod, fault)| format!("{pod}: {fault}")).collect();
+    let remedy =
+        "see \"weft proxies --all\" and the proxy's log; if its token is revoked or not found, replace the pod";
+    Ok(finding(details, Vec::new(), remedy))
+}
+
+async fn mistakes(client: &Client) -> Result<Option<Finding>, Failure> {
+    let found: Vec<lint::Finding> = client.get("/v1/weft/lint").read().await.map_err(Failure::new)?;
+    let with = |severity: Severity| {
+        let selected = found.iter().filter(|mistake| mistake.severity.is(severity));
+        selected
+            .map(|lint::Finding { code, kind, name, message, .. }| format!("[{code}] {kind} {name}: {message}"))
+            .collect()
+    };
+    Ok(finding(with(Severity::Error), with(Severity::Warning), "\"weft lint\" shows the fix for each"))
+}
+
+/// Verifies the services that have pods in this cluster.
+async fn probe(mesh: &Mesh<'_>, client: &Client) -> Result<Option<Finding>, Failure> {
+    let own = proxies(client).await?.proxies.into_iter().filter(|proxy| mesh.runs(proxy));
+    let services: BTreeSet<_> = own.map(|proxy| proxy.service).collect();
+    let results = verify::each(&services, |service| verify::request(client, service, None)).await?;
+
+    let with =
+        |outcome: Outcome| results.iter().filter(|result| result.outcome == outcome).map(verify::headline).collect();
+    Ok(finding(with(Outcome::Failed), with(Outcome::Unknown), "\"weft verify SERVICE\" shows the fix for each"))
+}
+
+async fn proxies(client: &Client) -> Result<AllProxies, Failure> {
+    client.get("/v1/weft/proxies").param("all", "").read().await.map_err(Failure::new)
+}
+
+fn finding(failures: Vec<String>, warnings: Vec<String>, remedy: &str) -> Option<Finding> {
+    let is_warning = failures.is_empty();
+    let details = [failures, warnings].concat();
+    (!details.is_empty()).then(|| Finding { is_warning, details, remedy: remedy.to_owned() })
+}
+
+/// A check that could not be made has failed.
+fn line(title: &'static str, outcome: Result<Option<Finding>, Failure>) -> Line {
+    let finding = outcome.unwrap_or_else(|why| finding(vec![why.message], Vec::new(), "see \"weft status\""));
+    Line { section: "Calls", title, finding }
+}
