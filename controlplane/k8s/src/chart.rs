@@ -18,6 +18,7 @@ pub(crate) const FILES: &[(&str, &str)] = files![
     "templates/_helpers.tpl",
     "templates/_settings.tpl",
     "templates/admission.yaml",
+    "templates/backup.yaml",
     "templates/clients.yaml",
     "templates/cni.yaml",
     "templates/controller.yaml",

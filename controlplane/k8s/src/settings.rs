@@ -30,7 +30,7 @@ pub struct Settings {
     pub(crate) tls: Option<TlsSettings>,
     /// The management token. `None` without ACLs.
     pub(crate) bootstrap_token: Option<SecretKey>,
-    /// The agents that need a token: `dns` and `client`.
+    /// The agents that need a token: `dns`, `client` and `backup`.
     pub(crate) agent_tokens: Vec<String>,
     pub(crate) inject: InjectSettings,
     pub(crate) gateways: GatewaySettings,

@@ -113,6 +113,26 @@ server:
   # Secrets and ConfigMaps, mounted at /consul/userconfig/NAME: [{type: secret, name: NAME, load: false}]. With load, the
   # agent reads their files as configuration.
   extraVolumes: []
+  # Makes servers with empty volumes wait for a restore, instead of creating a new CA. Turn it on after the first installation.
+  awaitRestore: false
+  snapshotAgent:
+    # Saves scheduled backups to a separate volume, which stays after an uninstall.
+    enabled: false
+    # The time between two backups.
+    interval: 1h
+    # The number of backups to keep; 0 keeps all.
+    retain: 30
+    # The size of the backup volume.
+    storage: 10Gi
+    # The StorageClass of the backup volume. Choose storage that does not fail together with that of the servers.
+    storageClass: null
+    # A PersistentVolumeClaim to use instead of a new one.
+    existingClaim: null
+    # More containers for the pod, such as one that uploads the files of the volume "backups". YAML.
+    extraContainers: null
+    # Resource requests and limits. YAML.
+    resources:
+      requests: {cpu: 10m, memory: 32Mi}
   disruptionBudget:
     # Creates a PodDisruptionBudget for the servers.
     enabled: true

@@ -14,7 +14,7 @@ pub(super) const CONTROLLER: &str = "controller";
 
 const DISCOVER: &str = "node_prefix \"\" { policy = \"read\" }\n";
 
-/// The rules of the token of the controller, of the client agents, or of DNS.
+/// The rules of the token of the controller, of the client agents, of backups, or of DNS.
 fn rules(role: &str, cluster: &str) -> String {
     match role {
         // `acl` is for the tokens of pods.
@@ -23,6 +23,8 @@ fn rules(role: &str, cluster: &str) -> String {
              service_prefix \"\" {{ policy = \"write\" intentions = \"write\" }}\n\
              key_prefix \"weft-k8s/{cluster}/\" {{ policy = \"write\" }}\nmesh = \"write\"\nacl = \"write\"\n"
         ),
+        // A snapshot contains all secrets, so it needs `acl`. The rest is for the lock of the snapshot agent.
+        "backup" => "acl = \"write\"\nkey \"consul-snapshot/lock\" { policy = \"write\" }\nsession_prefix \"\" { policy = \"write\" }\n".to_owned(),
         "client" => "node_prefix \"\" { policy = \"write\" }\nservice_prefix \"\" { policy = \"read\" }\n".to_owned(),
         _ => format!(
             "{DISCOVER}service_prefix \"\" {{ policy = \"read\" }}\nquery_prefix \"\" {{ policy = \"read\" }}\n"

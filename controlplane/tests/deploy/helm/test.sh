@@ -46,6 +46,7 @@ server.joinAddress=weft.example:70000|server.joinAddress: expected HOST or HOST:
 server.joinService.type=Headless|server.joinService.type: expected
 connectInject.webhookPort=443|connectInject.webhookPort: expected a port
 connectInject.webhookPort=10250,connectInject.hostNetwork=true|belongs to the kubelet
+server.snapshotAgent.enabled=true,server.snapshotAgent.interval=daily|server.snapshotAgent.interval: expected a duration
 server.storage=10|server.storage: expected a size
 server.extraConfig=oops|server.extraConfig: expected a JSON object
 server.tolerations=a: b: c|expected YAML

@@ -57,6 +57,16 @@ server:
     stateMaxBytes: any
   extraConfig: any
   extraVolumes: any
+  awaitRestore: switch
+  snapshotAgent:
+    enabled: switch
+    interval: any
+    retain: any
+    storage: any
+    storageClass: any
+    existingClaim: any
+    extraContainers: any
+    resources: any
   disruptionBudget:
     enabled: switch
   resources: any

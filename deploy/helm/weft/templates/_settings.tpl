@@ -108,6 +108,7 @@ repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm templa
 {{- $_ = set $settings "bootstrapToken" (include "weft.secretKey" (list $global.acls.bootstrapToken (printf "%s-bootstrap-acl-token" $name)) | fromJson) -}}
 {{- if or $hasServers $hasClients }}{{ $agentTokens = append $agentTokens "dns" }}{{ end -}}
 {{- if $hasClients }}{{ $agentTokens = append $agentTokens "client" }}{{ end -}}
+{{- if (.Values.server.snapshotAgent).enabled }}{{ $agentTokens = append $agentTokens "backup" }}{{ end -}}
 {{- end -}}
 {{- $_ = set $settings "agentTokens" $agentTokens -}}
 

@@ -48,6 +48,7 @@ generated/values.yaml, their path.
 {{- $joinPort := include "weft.joinPort" . | int -}}
 {{- $address := `^(([\w-]+\.)*[a-zA-Z][\w-]*|((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)\.){3}(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)|\[[0-9a-fA-F:]+\])(:[1-9]\d{0,4})?$` -}}
 {{- $webhookPort := dig "webhookPort" 8443 .Values.connectInject | int -}}
+{{- $backup := .Values.server.snapshotAgent | default dict -}}
 {{- range list
   (list (not $global.image) "global.image: expected the image of weft in your registry, which \"make image\" builds")
   (list (not (regexMatch "^[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?$" (toString $global.clusterName))) "global.clusterName: expected up to 32 lower-case letters, digits and '-'")
@@ -65,6 +66,10 @@ generated/values.yaml, their path.
   (list (not (has ((.Values.server.joinService).type | default "NodePort") (list "NodePort" "LoadBalancer" "ClusterIP"))) "server.joinService.type: expected NodePort, LoadBalancer or ClusterIP")
   (list (or (lt $webhookPort 1024) (gt $webhookPort 65535)) "connectInject.webhookPort: expected a port from 1024 to 65535")
   (list (and .Values.connectInject.hostNetwork (eq $webhookPort 10250)) "connectInject.webhookPort: with hostNetwork, port 10250 belongs to the kubelet")
+  (list (and $backup.enabled (not $hasServers)) "server.snapshotAgent.enabled: back up external servers where they run")
+  (list (and $backup.enabled (not (regexMatch "^([1-9][0-9]*[hms])+$" (toString $backup.interval)))) "server.snapshotAgent.interval: expected a duration such as 1h or 15m")
+  (list (and $backup.enabled (not (regexMatch "^[0-9]+$" (toString $backup.retain)))) "server.snapshotAgent.retain: expected a number of snapshots")
+  (list (and $backup.enabled (regexMatch "^[0-9]{0,6}$" (toString $backup.storage))) "server.snapshotAgent.storage: expected a size with a unit, such as 10Gi")
   (list (lt (int .Values.connectInject.replicas) 1) "connectInject.replicas: expected 1 or more")
   (list (and $tls.enabled $isForeignCertificate (not $tls.caCert.secretName)) "global.tls.caCert.secretName: expected the Secret with the CA of the servers' certificates")
   (list (and $tls.enabled $issues $tls.caCert.secretName (not $tls.caKey.secretName)) "global.tls.caKey.secretName: the controller needs the key of your CA to issue the certificates of agents")

@@ -3,6 +3,7 @@
 mod agent;
 mod consul;
 mod jobs;
+mod list;
 mod restore;
 mod upload;
 
@@ -45,6 +46,13 @@ pub(crate) enum Snapshot {
         #[command(flatten)]
         query: QueryFlags,
     },
+    /// List the snapshot files in a directory, oldest first
+    #[command(after_help = "Examples:\n  weft snapshot list /var/backups/weft")]
+    List {
+        /// Directory with .snap files
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+    },
     Restore(restore::Restore),
     /// Save the state of a cluster to a snapshot file
     #[command(after_help = "\
@@ -70,6 +78,7 @@ impl Snapshot {
             }
             Self::Inspect { file } => inspect(file),
             Self::Jobs { query } => query.print(env, jobs::PATH, "Error listing backup jobs", jobs::table).await,
+            Self::List { dir } => list::run(dir),
             Self::Restore(restore) => restore.run(env).await,
             Self::Save { file, http } => {
                 let client = http.client(env)?;

@@ -129,6 +129,7 @@ metadata:
 data:
   1-chart.json: |-
     {
+      "await_restore": true,
       "bind_addr": "0.0.0.0",
       "bootstrap_expect": 1,
       "client_addr": "0.0.0.0",
@@ -160,6 +161,20 @@ data:
       }
     }
   2-extra.json: '{}'
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: mesh-backup
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: backup
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  accessModes: [ReadWriteOnce]
+  resources: {requests: {storage: "10Gi"}}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -276,6 +291,60 @@ spec:
   ports:
     - {name: server, port: 8300, targetPort: 8300}
 ---
+# Unlike that of a CronJob, this pod is there when a backup has to be restored.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: mesh-backup
+  namespace: "weft"
+  labels:
+    app.kubernetes.io/name: weft
+    app.kubernetes.io/instance: "weft"
+    app.kubernetes.io/component: backup
+spec:
+  replicas: 1
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: weft
+      app.kubernetes.io/instance: "weft"
+      app.kubernetes.io/component: backup
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: weft
+        app.kubernetes.io/instance: "weft"
+        app.kubernetes.io/component: backup
+        weft.internal/inject: disabled
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: weft
+          image: "registry.example/weft:0.1.0"
+          resources: {"requests":{"cpu":"10m","memory":"32Mi"}}
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          command: [weft, snapshot, agent, --local-path=/backups, --interval=1h, --retain=30]
+          env:
+            - name: WEFT_HTTP_ADDR
+              value: http://mesh-api.weft.svc:8500
+          volumeMounts:
+            - {name: backups, mountPath: /backups}
+      volumes:
+        - name: backups
+          persistentVolumeClaim: {claimName: "mesh-backup"}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -366,7 +435,7 @@ spec:
         app.kubernetes.io/instance: "weft"
         app.kubernetes.io/component: server
         weft.internal/inject: disabled
-      annotations: {"weft.internal/digest":"fe046800fbbfc17e0d0024cbc82cd6799efe2ca3de0495006b1ad9ffd5104c99"}
+      annotations: {"weft.internal/digest":"ae46a1e8c73a57f364b9b8cbc52b2f204746dc314f99d0af50e46b49a7f4c85b"}
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
