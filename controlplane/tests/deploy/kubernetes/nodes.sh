@@ -85,7 +85,7 @@ start kube-scheduler --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-po
 start coredns -conf "$work"/Corefile
 for number in $(seq "${NODES:-2}"); do "$here/node.sh" start "$number"; done
 # Volumes for servers, in the default class.
-for number in {1..8}; do
+for number in {1..12}; do
     mkdir "$work/volume-$number"
     cat <<YAML
 {apiVersion: v1, kind: PersistentVolume, metadata: {name: volume-$number}, spec: {

@@ -8,5 +8,6 @@ mod obstacles;
 mod owners;
 mod pods;
 pub(crate) mod resources;
+mod restore;
 mod scale;
 mod sync;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-use weft_testkit::kubernetes::Installation;
+use weft_testkit::kubernetes::{Installation, sh};
 use weft_testkit::{SECOND, print_times, until_ok};
 
 const PODS: usize = 5000;
@@ -81,6 +81,8 @@ async fn connect_proxies(weft: &Installation, responses: &Arc<AtomicUsize>) -> J
 #[ignore = "needs a cluster, and takes minutes: make nightly"]
 async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
     let mut weft = Installation::start("scale", "").await;
+    let empty = weft.scratch.path().join("empty.snap").display().to_string();
+    sh(&weft.command(&format!("snapshot save {empty}"))).await;
     futures::stream::iter(0..SERVICES)
         .for_each_concurrent(8, async |number| weft.add_service(&format!("app-{number}")).await)
         .await;
@@ -175,4 +177,24 @@ async fn the_change_of_one_pod_among_thousands_costs_one_instance() {
         // The aim is 10 ms. A test of a time has ten times that, because the time depends on the machine.
         assert!(each < 10 * Duration::from_millis(10) && memory < 100 && at_start < 100);
     }
+
+    drop(proxies);
+    all_pods_return_after_a_restore(&weft, &empty).await;
+}
+
+async fn all_pods_return_after_a_restore(weft: &Installation, snapshot: &str) {
+    sh(&weft.command(&format!("snapshot restore {snapshot}"))).await;
+    let start = Instant::now();
+    let healed = until_ok("the controller has compared everything", 300 * SECOND, async || {
+        let log = weft.controller.as_ref().unwrap().log();
+        if log.contains(&format!("their token back: {PODS}")) { Ok(()) } else { Err(log) }
+    });
+    let memory = peak_memory(weft, healed.map(drop)).await;
+    eprintln!(
+        "{PODS} pods have their instances and tokens {:?} after a restore, with at most {memory} MiB",
+        start.elapsed()
+    );
+
+    let tokens = weft.weft("GET", "/v1/acl/tokens", &Value::Null).await.unwrap();
+    assert_eq!(tokens.to_string().matches("of the pod").count(), PODS);
 }

@@ -9,6 +9,7 @@ mod lost_node;
 mod moving_in;
 mod node_proxies;
 mod probes;
+mod recovery;
 mod restricted;
 mod services;
 mod shop;

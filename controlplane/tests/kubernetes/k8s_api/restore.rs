@@ -1,0 +1,32 @@
+//! What the controller and the servers do after the restore of a snapshot.
+
+use serde_json::Value;
+use tokio::time::timeout;
+use weft_testkit::SECOND;
+use weft_testkit::kubernetes::{Installation, sh};
+
+#[tokio::test]
+#[ignore = "needs a cluster: make kubernetes"]
+async fn proxies_wait_until_the_restored_state_is_up_to_date() {
+    let mut weft = Installation::start("restore", "").await;
+    let file = weft.scratch.path().join("backup.snap").display().to_string();
+    weft.add_service("api").await;
+    weft.run_pod(&Installation::pod("api", "kept"), "10.1.0.1").await;
+    weft.run_pod(&Installation::pod("api", "old"), "10.1.0.2").await;
+    weft.until_instances("api", &["10.1.0.1:8080 passing", "10.1.0.2:8080 passing"]).await;
+    sh(&weft.command(&format!("snapshot save {file}"))).await;
+
+    weft.remove_pod("old").await;
+    let new = weft.run_pod(&Installation::pod("api", "new"), "10.1.0.3").await;
+    weft.stop().await;
+    sh(&weft.command(&format!("snapshot restore {file}"))).await;
+    let mut proxy = weft.connect_proxy("node-1", "kept").await;
+    assert!(timeout(SECOND, proxy.follow()).await.is_err(), "the proxy has got the state of the snapshot");
+
+    weft.restart().await;
+    timeout(50 * SECOND, proxy.follow()).await.unwrap().unwrap();
+    let instances = weft.weft("GET", "/v1/catalog/service/api", &Value::Null).await.unwrap().to_string();
+    assert!(instances.contains("10.1.0.3") && !instances.contains("10.1.0.2"), "{instances}");
+    let path = format!("/v1/acl/token/{}", new["metadata"]["uid"].as_str().unwrap());
+    assert_eq!(weft.weft("GET", &path, &Value::Null).await.unwrap()["ServiceIdentities"][0]["ServiceName"], "api");
+}
