@@ -9,13 +9,13 @@ use http::header::RETRY_AFTER;
 use weft_host::Host;
 use weft_host::audit::{Actor, Audit, AuditResult, Record, shortened_id, shown_accessor};
 use weft_host::forwarded::{Caller, Origin};
-use weft_model::secret::Secret;
 
+use crate::access;
+use crate::author::Sender;
 use crate::error::ApiError;
 use crate::query::{Plus, Query, unescape};
 use crate::route::Route;
 use crate::trail::Trail;
-use crate::{access, author};
 
 /// The parameters that are recorded besides a route's own.
 const COMMON_PARAMETERS: [&str; 4] = ["dc", "ns", "override", "cut"];
@@ -24,7 +24,7 @@ const COMMON_PARAMETERS: [&str; 4] = ["dc", "ns", "override", "cut"];
 const VALUE_PARAMETERS: [&str; 6] = ["note", "filter", "header", "path", "claim", "accessor"];
 
 /// Begins the record of a request.
-pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, request: &Request) -> Trail {
+pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, sender: &Sender, request: &Request) -> Trail {
     if host.access.audit_log().is_none() {
         return Trail::default();
     }
@@ -37,12 +37,10 @@ pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, request: &Re
         verb: route.verb.as_str(),
         route: route.path,
         object: object(host, route, query, request.uri().path()),
-        note: author::note(route, query, request.headers()),
+        note: sender.note.clone(),
         ..Record::default()
     };
-
-    let token = if host.access.enabled() { access::of_request(query, request.headers()) } else { Secret::default() };
-    Trail::new(Arc::clone(host), token, record)
+    Trail::new(Arc::clone(host), &sender.token, record)
 }
 
 /// Writes the record of a request that has this response.
@@ -71,7 +69,7 @@ pub(crate) fn record_blocked(host: &Host, request: &Request, reason: &str) {
     let mut actor = actor(request);
     actor.identify(&*host.access, &access::of_request(&query, request.headers()), &host.store.current());
 
-    log.record(Record {
+    log.record(&Record {
         kind: if request.method().is_safe() { Audit::Read } else { Audit::Write },
         result: AuditResult::Denied,
         actor,

@@ -3,12 +3,19 @@
 use http::{HeaderMap, HeaderName};
 use weft_host::cut;
 use weft_model::Author;
+use weft_model::secret::Secret;
 
 use crate::call::ApiCall;
 use crate::query::Query;
 use crate::route::Route;
 
 const NOTE: HeaderName = HeaderName::from_static("x-weft-note");
+
+/// What a request says about its author. The router reads it once, for the limits, the audit log and the handler.
+pub(crate) struct Sender {
+    pub(crate) token: Secret,
+    pub(crate) note: String,
+}
 
 impl ApiCall {
     /// The author of the request's writes: the owner of its token, or the client's address if ACLs are disabled or the

@@ -17,17 +17,16 @@ use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
 use crate::answer::{Answer, Layout};
+use crate::body;
 use crate::call::ApiCall;
 use crate::error::ApiError;
-use crate::query::Query;
 use crate::route::{Access, Options, Route, Verb};
-use crate::{access, body};
 
 /// How long a refusal is held back. A client that repeats its request at once would otherwise keep a core busy.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
 
 /// Counts a request, and returns the limit for which it must be refused.
-pub(crate) fn exceeded(host: &Host, route: &Route, query: &Query, request: &Request) -> Option<Excess> {
+pub(crate) fn exceeded(host: &Host, route: &Route, token: &Secret, request: &Request) -> Option<Excess> {
     // Load balancers must not take a busy server for a failed one.
     if !host.admission.rates.is_on() || route.path.starts_with("/v1/status/") {
         return None;
@@ -39,7 +38,7 @@ pub(crate) fn exceeded(host: &Host, route: &Route, query: &Query, request: &Requ
     let body_bytes = declared.unwrap_or(body_max).min(body_max);
 
     let address = request.extensions().get::<Caller>().map(|caller| caller.0);
-    let client = client(host, &access::of_request(query, request.headers()), address);
+    let client = client(host, token, address);
     let excess = host.admission.rates.admit(client, operation(route), body_bytes, Instant::now()).err()?;
     host.metrics.excess(&excess);
     (excess.mode == Mode::Enforcing).then_some(excess)

@@ -32,6 +32,7 @@ use weft_state::{Reads, StateView};
 
 use crate::accept::Accept;
 use crate::answer::{Answer, ApiResult, INDEX, Layout};
+use crate::author::Sender;
 use crate::call::ApiCall;
 use crate::clean_path::{clean, escape, has_dots, normalized};
 use crate::consistency::Freshness;
@@ -207,7 +208,11 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     if let Some(span) = &span {
         request.extensions_mut().insert(span.as_parent());
     }
-    let trail = audit::begin(&host, route, &query, &request);
+    let sender = Sender {
+        token: access::of_request(&query, request.headers()),
+        note: author::note(route, &query, request.headers()),
+    };
+    let trail = audit::begin(&host, route, &query, &sender, &request);
     let end_span = |response: Response| {
         audit::finish(&trail, route, &response);
         if let Some(span) = span {
@@ -216,7 +221,7 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
         response
     };
 
-    if let Some(excess) = rate_limit::exceeded(&host, route, &query, &request) {
+    if let Some(excess) = rate_limit::exceeded(&host, route, &sender.token, &request) {
         let refusal = rate_limit::refusal(excess, request.into_body()).await;
         timer.record(begun.elapsed());
         return end_span(refusal.into_response(layout));
@@ -229,7 +234,7 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     }
 
     let takes_gzip = takes_gzip(request.headers());
-    let result = run(host, route, pattern, query, layout, request, &trail).await;
+    let result = run(host, route, pattern, Parsed { query, layout, sender }, request, &trail).await;
     timer.record(begun.elapsed());
     let mut answer = result.unwrap_or_else(Answer::from);
     if takes_gzip && answer.rendered_len() > POOLED_GZIP_BYTES {
@@ -293,19 +298,26 @@ fn request_id(headers: &HeaderMap) -> Result<Option<Uuid>, ApiError> {
     })
 }
 
+/// What `handle` has already read from the head of a request.
+struct Parsed {
+    query: Query,
+    layout: Layout,
+    sender: Sender,
+}
+
 /// Takes a request through all steps around its handler: parsing, reading the body, ACLs, forwarding to the primary
 /// datacenter, and, if a write of policy has `?enforced`, waiting until proxies enforce it.
 async fn run(
     host: Arc<Host>,
     route: &'static Route,
     pattern: &Pattern,
-    query: Query,
-    layout: Layout,
+    parsed: Parsed,
     request: Request,
     trail: &Trail,
 ) -> ApiResult {
+    let layout = parsed.layout;
     let (head, content) = request.into_parts();
-    let mut call = parse_head(host, route, pattern, query, layout, &head, trail)?;
+    let mut call = parse_head(host, route, pattern, parsed, &head, trail)?;
 
     // The handler consumes the call, so keep what is needed afterwards.
     let notices = Arc::clone(&call.notices);
@@ -385,8 +397,7 @@ fn parse_head(
     host: Arc<Host>,
     route: &'static Route,
     pattern: &Pattern,
-    mut query: Query,
-    layout: Layout,
+    Parsed { mut query, layout, sender }: Parsed,
     head: &Parts,
     trail: &Trail,
 ) -> Result<ApiCall, ApiError> {
@@ -397,8 +408,6 @@ fn parse_head(
     let rest = unescape(rest.strip_suffix(route.suffix()).unwrap_or(rest), Plus::IsItself)?;
     let options = query_options(route, &query, &head.headers, &host.agent.limits)?;
     let request_id = request_id(&head.headers)?;
-    let note = author::note(route, &query, &head.headers);
-    let token = access::of_request(&query, &head.headers);
 
     // Handlers see only full names, so add the request's namespace to those in the path and the query.
     let rest = scope.qualify_path(route.path, &host, rest);
@@ -423,8 +432,8 @@ fn parse_head(
         stated_source: source_address::stated_source(&head.headers),
         node: head.extensions.get::<OnBehalf>().map(|agent| agent.node.clone()),
         request_id,
-        note,
-        token,
+        note: sender.note,
+        token: sender.token,
         path: route.path,
         layout,
         authorization: Arc::default(),

@@ -1,14 +1,15 @@
 //! Collects the audit record of a request while its handler runs.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use uuid::Uuid;
 use weft_host::Host;
 use weft_host::access::{Bearer, BearerName, TokenLabel};
-use weft_host::audit::{Audit, AuditResult, Change, Record, changes};
+use weft_host::audit::{Audit, AuditResult, Change, Record};
 use weft_model::secret::Secret;
 use weft_model::{Command, TxnOp};
 
@@ -22,9 +23,10 @@ pub(crate) struct Trail(Option<Arc<Shared>>);
 /// What every write notes is outside the lock.
 struct Shared {
     host: Arc<Host>,
-    /// For a request that ends before its token is resolved.
-    token: Secret,
-    owner: OnceLock<(BearerName, Arc<TokenLabel>)>,
+    /// For a request that ends before its token is resolved. A UUID needs no allocation.
+    token: SmallVec<[u8; 36]>,
+    /// Whether the record still needs the owner of the token. That of a login names the new token instead.
+    lacks_owner: AtomicBool,
     /// The Raft index of the last write that has taken effect, or 0.
     index: AtomicU64,
     has_failed_condition: AtomicBool,
@@ -35,11 +37,11 @@ struct Shared {
 }
 
 impl Trail {
-    pub(crate) fn new(host: Arc<Host>, token: Secret, record: Record) -> Self {
+    pub(crate) fn new(host: Arc<Host>, token: &Secret, record: Record) -> Self {
         Self(Some(Arc::new(Shared {
+            token: SmallVec::from_slice(token.reveal().as_bytes()),
+            lacks_owner: AtomicBool::new(record.kind != Audit::Login && host.access.enabled()),
             host,
-            token,
-            owner: OnceLock::new(),
             index: AtomicU64::new(0),
             has_failed_condition: AtomicBool::new(false),
             status: AtomicU16::new(0),
@@ -57,8 +59,14 @@ impl Trail {
 
     /// Notes the owner of the request's token, which the request itself may delete.
     pub(crate) fn identified(&self, bearer: &Bearer) {
-        if let Some(shared) = &self.0 {
-            shared.owner.get_or_init(|| (bearer.name, Arc::clone(&bearer.label)));
+        if let Some(shared) = &self.0
+            && shared.lacks_owner.load(Ordering::Relaxed)
+        {
+            self.edit(|record, _| {
+                shared.lacks_owner.store(false, Ordering::Relaxed);
+                record.actor.token = Some(bearer.name);
+                record.actor.label = Some(Arc::clone(&bearer.label));
+            });
         }
     }
 
@@ -105,13 +113,7 @@ impl Trail {
             if record.kind == Audit::Read || has_config_entries(command) {
                 record.kind = Audit::Write;
             }
-
-            let changes = changes(command, &host.store);
-            if record.changes.is_empty() {
-                record.changes = changes;
-            } else {
-                record.add(changes);
-            }
+            record.add_command(command, &host.store);
         });
     }
 
@@ -138,17 +140,20 @@ impl Trail {
     /// recorded.
     pub(crate) fn finish(&self, status: StatusCode, code: &str) {
         let Some(shared) = &self.0 else { return };
-        let Some(record) = shared.record.lock().take() else { return };
+        let mut pending = shared.record.lock();
+        let Some(record) = &mut *pending else { return };
+
         shared.status.store(status.as_u16(), Ordering::Relaxed);
         shared.write(record, code);
+        *pending = None;
     }
 }
 
 impl Shared {
-    fn write(&self, mut record: Record, code: &str) {
+    fn write(&self, record: &mut Record, code: &str) {
         record.status = Some(self.status.load(Ordering::Relaxed)).filter(|status| *status != 0);
         record.index = Some(self.index.load(Ordering::Relaxed)).filter(|index| *index != 0);
-        record.result = result(&record, self.has_failed_condition.load(Ordering::Relaxed));
+        record.result = result(record, self.has_failed_condition.load(Ordering::Relaxed));
         if record.kind == Audit::Read && !matches!(record.result, AuditResult::Denied | AuditResult::Limited) {
             return;
         }
@@ -158,13 +163,9 @@ impl Shared {
         }
 
         let access = &*self.host.access;
-        if record.kind != Audit::Login && access.enabled() {
-            if let Some((name, label)) = self.owner.get() {
-                record.actor.token = Some(*name);
-                record.actor.label = Some(Arc::clone(label));
-            } else {
-                record.actor.identify(access, &self.token, &self.host.store.current());
-            }
+        if self.lacks_owner.load(Ordering::Relaxed) {
+            let token = Secret::from(&*String::from_utf8_lossy(&self.token));
+            record.actor.identify(access, &token, &self.host.store.current());
         }
         if let Some(log) = access.audit_log() {
             log.record(record);
@@ -174,8 +175,8 @@ impl Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        if let Some(record) = self.record.get_mut().take() {
-            self.write(record, "");
+        if let Some(mut record) = self.record.get_mut().take() {
+            self.write(&mut record, "");
         }
     }
 }

@@ -8,7 +8,6 @@ use weft_model::{ErrorCode, NodeName};
 use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, StatusCode};
-use serde::Serialize;
 use weft_http::Body;
 
 /// Request extension: the client agent that forwarded the request. "This agent" in the request means that agent.
@@ -51,13 +50,11 @@ pub const REPLICATED: HeaderName = HeaderName::from_static("x-weft-replicated");
 pub struct Caller(pub IpAddr);
 
 /// Where a forwarded request has entered the cluster, as the forwarding agent states it. It decides no permission.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Origin {
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub datacenter: String,
     pub agent: String,
     /// The address of the client of that agent.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub address: Option<IpAddr>,
 }
 

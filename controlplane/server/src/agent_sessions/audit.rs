@@ -70,7 +70,7 @@ impl PendingRecord<'_> {
 impl Drop for PendingRecord<'_> {
     fn drop(&mut self) {
         if let Some(log) = self.handler.acl.audit_log() {
-            log.record(std::mem::take(&mut self.record));
+            log.record(&self.record);
         }
     }
 }

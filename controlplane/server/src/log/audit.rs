@@ -32,7 +32,7 @@ impl AuditWriter {
         let (stop, stopped) = mpsc::sync_channel(1);
         let (alive, running) = mpsc::sync_channel(0);
         let mut sinks = Vec::from_iter(sinks.iter().cloned().map(Sink::new));
-        log.record(event("start"));
+        log.record(&event("start"));
 
         std::thread::Builder::new().name("audit".to_owned()).spawn(move || {
             let _alive = alive;

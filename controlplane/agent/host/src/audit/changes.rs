@@ -1,6 +1,5 @@
 //! The objects that a command writes, by name. Their values stay out of the audit log.
 
-use serde::Serialize;
 use uuid::Uuid;
 use weft_model::acl::{AclOp, Grantee, GroupJoin, Identities, Link, MachineOp, MachineServices, Token, TokenForm};
 use weft_model::command::{IntentionKey, Target};
@@ -15,13 +14,11 @@ use weft_state::{State, StateView, Store};
 use super::record::{CHANGES_MAX, bounded};
 
 /// What a request has done to one object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    action: &'static str,
-    #[serde(rename = "type")]
-    kind: &'static str,
+    pub(super) action: &'static str,
+    pub(super) kind: &'static str,
     pub(super) name: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
     pub(super) detail: String,
 }
 
@@ -119,7 +116,7 @@ pub fn changes(command: &Command, store: &Store) -> Vec<Change> {
     vec![change]
 }
 
-fn of_key(op: &KvOp) -> Option<Change> {
+pub(super) fn of_key(op: &KvOp) -> Option<Change> {
     let action = match op.verb {
         KvVerb::Set | KvVerb::Cas { .. } => "set",
         KvVerb::Lock { .. } => "lock",

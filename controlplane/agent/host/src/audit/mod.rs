@@ -1,11 +1,12 @@
 //! The audit log of an agent: who has done what, as lines of JSON. This module has no IO.
 //!
 //! ```text
-//! request ─> Record ─┬─> queue ─────────────> the thread that encodes lines and writes them to the sinks
+//! request ─> Record ─┬─> line ─> queue ─────> the thread that writes to the sinks
 //!                    └─> count ─> summary ──────^
 //! ```
 
 mod changes;
+mod line;
 mod record;
 mod summaries;
 #[cfg(test)]
@@ -16,28 +17,28 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use weft_model::{Datacenter, NodeName, Timestamp};
+use weft_model::{Datacenter, NodeName};
 
 pub use changes::{Change, changes, shortened_id, shown_accessor};
+use line::Encoder;
 pub use record::{Actor, Audit, AuditResult, Record};
 use summaries::Summaries;
 
 /// How many bytes may wait for a slow sink. Further records are lost, because requests must not wait.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
+/// A buffer keeps this much of its memory after a burst, so that the next one causes no page faults.
+const KEPT_BYTES: usize = 2 << 20;
+
 /// The queue of an agent's audit log. Cheap to clone.
 #[derive(Clone)]
-pub struct AuditLog(Arc<Shared>);
+pub struct AuditLog(Arc<Mutex<Queue>>);
 
-struct Shared {
-    datacenter: Datacenter,
-    agent: NodeName,
-    queue: Mutex<Queue>,
-}
-
+/// The queue holds lines, not records. Small allocations that outlive their request, and that another thread frees, would
+/// slow down the allocator for all requests.
 struct Queue {
-    records: Vec<(Timestamp, Record)>,
-    bytes: usize,
+    lines: Vec<u8>,
+    encoder: Encoder,
     summaries: Summaries,
     lost: u64,
 }
@@ -45,43 +46,36 @@ struct Queue {
 impl AuditLog {
     #[must_use]
     pub fn new(datacenter: Datacenter, agent: NodeName) -> Self {
-        let queue = Queue { records: Vec::new(), bytes: 0, summaries: Summaries::new(Instant::now()), lost: 0 };
-        Self(Arc::new(Shared { datacenter, agent, queue: Mutex::new(queue) }))
+        let encoder = Encoder::new(datacenter.as_str(), agent.as_str());
+        let queue = Queue { lines: Vec::new(), encoder, summaries: Summaries::new(Instant::now()), lost: 0 };
+        Self(Arc::new(Mutex::new(queue)))
     }
 
     /// Queues a record, or counts it for a summary. Never waits for a sink.
-    pub fn record(&self, mut record: Record) {
-        record.trim();
+    pub fn record(&self, record: &Record) {
         let time = crate::now();
-        let mut queue = self.0.queue.lock();
-        if !queue.summaries.admit(&record, time) {
+        let queue = &mut *self.0.lock();
+        if !queue.summaries.admit(record, time) {
             return;
         }
 
-        if queue.bytes >= QUEUE_BYTES_MAX {
+        if queue.lines.len() >= QUEUE_BYTES_MAX {
             queue.lost += 1;
             return;
         }
-        queue.bytes += record.bytes();
-        queue.records.push((time, record));
+        queue.encoder.encode(record, time, &mut queue.lines);
     }
 
     /// Replaces `lines` by the queued records and the summaries that are due. At the end, `now` is `None`, and all are due.
     pub fn take(&self, now: Option<Instant>, lines: &mut Vec<u8>) {
-        // Both buffers fit the previous batch, so they rarely grow, and shrink after a burst.
-        lines.shrink_to(lines.len() * 4);
+        lines.shrink_to(KEPT_BYTES.max(lines.len() * 4));
         lines.clear();
 
-        let mut queue = self.0.queue.lock();
-        let next = Vec::with_capacity(queue.records.len() * 2);
-        let records = std::mem::replace(&mut queue.records, next);
-        queue.bytes = 0;
+        let mut queue = self.0.lock();
+        std::mem::swap(&mut queue.lines, lines);
         let summaries = queue.summaries.close(now);
         drop(queue);
 
-        for (time, record) in records {
-            record.encode(time, self.0.datacenter.as_str(), self.0.agent.as_str(), lines);
-        }
         for summary in summaries {
             self.encode(&summary, lines);
         }
@@ -89,17 +83,17 @@ impl AuditLog {
 
     /// Appends a record to `lines` instead of the queue.
     pub fn encode(&self, record: &Record, lines: &mut Vec<u8>) {
-        record.encode(crate::now(), self.0.datacenter.as_str(), self.0.agent.as_str(), lines);
+        self.0.lock().encoder.encode(record, crate::now(), lines);
     }
 
     /// Counts records that a sink has not taken.
     pub fn add_lost(&self, records: u64) {
-        self.0.queue.lock().lost += records;
+        self.0.lock().lost += records;
     }
 
     /// The number of lost records since the start.
     #[must_use]
     pub fn lost(&self) -> u64 {
-        self.0.queue.lock().lost
+        self.0.lock().lost
     }
 }

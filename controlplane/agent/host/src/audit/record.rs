@@ -1,16 +1,14 @@
-//! A record of the audit log, and its line of JSON.
+//! A record of the audit log.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use serde::Serialize;
-use uuid::Uuid;
-use weft_model::acl::Token;
+use smallvec::SmallVec;
 use weft_model::secret::Secret;
-use weft_model::{Timestamp, rfc3339};
-use weft_state::State;
+use weft_model::{Command, Timestamp};
+use weft_state::{State, Store};
 
-use super::changes::Change;
+use super::changes::{Change, changes, of_key};
 use crate::access::{AccessControl, BearerName, TokenLabel};
 use crate::forwarded::Origin;
 
@@ -22,8 +20,7 @@ pub(super) const CHANGES_MAX: usize = 128;
 const ATTEMPTED_CHANGES_MAX: usize = 4;
 
 /// Which requests of one kind the audit log records. Refusals are recorded for all kinds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Audit {
     /// Each write, however many there are.
     #[default]
@@ -41,9 +38,22 @@ pub enum Audit {
     Log,
 }
 
+impl Audit {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Write => "write",
+            Self::Data => "data",
+            Self::Login => "login",
+            Self::Secret => "secret",
+            Self::Heartbeat => "heartbeat",
+            Self::Read => "read",
+            Self::Log => "log",
+        }
+    }
+}
+
 /// How a request has ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum AuditResult {
     #[default]
     Ok,
@@ -56,6 +66,19 @@ pub enum AuditResult {
     Failed,
     /// The client has left before the result was known.
     Unknown,
+}
+
+impl AuditResult {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Unchanged => "unchanged",
+            Self::Denied => "denied",
+            Self::Limited => "limited",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+        }
+    }
 }
 
 /// Who has sent a request.
@@ -92,7 +115,7 @@ pub struct Record {
     /// What `object` is in a summary: a path without its parameters.
     pub route: &'static str,
     pub object: String,
-    pub changes: Vec<Change>,
+    pub changes: SmallVec<[Change; 1]>,
     pub status: Option<u16>,
     /// The Raft index of the last write that has taken effect.
     pub index: Option<u64>,
@@ -110,84 +133,42 @@ impl Record {
         self.changes.extend(changes.into_iter().take(room));
     }
 
+    /// Adds the changes of a command. The most frequent one needs no list.
+    pub fn add_command(&mut self, command: &Command, store: &Store) {
+        if let Command::Kv(op) = command {
+            self.add(of_key(op));
+        } else {
+            self.add(changes(command, store));
+        }
+    }
+
     /// Whether the request has done something, even if a later step has failed.
     pub(super) fn has_effect(&self) -> bool {
         self.result == AuditResult::Ok || self.index.is_some()
     }
 
-    fn listed_changes(&self) -> usize {
-        self.changes.len().min(if self.has_effect() { CHANGES_MAX } else { ATTEMPTED_CHANGES_MAX })
-    }
-
-    /// Drops what the line omits, so that it takes no memory in the queue.
-    pub(super) fn trim(&mut self) {
-        for text in [&mut self.object, &mut self.reason, &mut self.note] {
-            if text.len() > TEXT_BYTES_MAX {
-                *text = bounded(text).to_owned();
-            }
-        }
-
-        let kept = self.listed_changes() + 1;
-        if self.changes.len() > kept {
-            self.changes.truncate(kept);
-            self.changes.shrink_to_fit();
-        }
+    pub(super) fn listed_changes(&self) -> &[Change] {
+        let most = if self.has_effect() { CHANGES_MAX } else { ATTEMPTED_CHANGES_MAX };
+        &self.changes[..self.changes.len().min(most)]
     }
 
     /// Estimates the size of the line, in which a control character takes six bytes.
     pub(super) fn bytes(&self) -> usize {
         const RECORD_BYTES: usize = 256;
         const CHANGE_BYTES: usize = 48;
-        let escaped =
-            |text: &str| text.len() + 5 * text.bytes().filter(|byte| matches!(*byte, ..b' ' | b'"' | b'\\')).count();
+        let escaped = |text: &str| text.len() + 5 * text.bytes().filter(|byte| needs_escape(*byte)).count();
 
-        let mut bytes = RECORD_BYTES + escaped(&self.object) + escaped(&self.reason) + escaped(&self.note);
+        let mut bytes = RECORD_BYTES;
+        for text in [&self.object, &self.reason, &self.note] {
+            bytes += escaped(bounded(text));
+        }
         if let Some(label) = &self.actor.label {
             bytes += escaped(&label.person) + escaped(&label.description);
         }
-        for change in &self.changes {
+        for change in self.listed_changes() {
             bytes += CHANGE_BYTES + escaped(&change.name) + escaped(&change.detail);
         }
         bytes
-    }
-
-    /// Appends the record as one line.
-    pub(super) fn encode(&self, time: Timestamp, datacenter: &str, agent: &str, lines: &mut Vec<u8>) {
-        let label = self.actor.label.as_deref();
-        let listed = self.listed_changes();
-        let mut buffer = Uuid::encode_buffer();
-        let accessor: &str = match self.actor.token {
-            None => "",
-            Some(BearerName::Token(Token::ANONYMOUS)) => "anonymous",
-            Some(BearerName::Token(accessor)) => accessor.hyphenated().encode_lower(&mut buffer),
-            Some(BearerName::Recovery) => "agent recovery token",
-        };
-
-        let line = Line {
-            time: rfc3339(time),
-            datacenter,
-            agent,
-            kind: self.kind,
-            person: label.map_or("", |label| &label.person),
-            accessor,
-            description: label.map_or("", |label| &label.description),
-            address: self.actor.address,
-            origin: self.actor.origin.as_ref(),
-            verb: self.verb,
-            object: &self.object,
-            changes: &self.changes[..listed],
-            more_changes: listed < self.changes.len(),
-            result: self.result,
-            status: self.status,
-            index: self.index,
-            reason: &self.reason,
-            note: &self.note,
-            count: self.count,
-            since: self.since.map(rfc3339),
-        };
-        // Writing to memory does not fail.
-        let _ = serde_json::to_writer(&mut *lines, &line);
-        lines.push(b'\n');
     }
 }
 
@@ -195,39 +176,6 @@ pub(super) fn bounded(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
-#[derive(Serialize)]
-struct Line<'a> {
-    time: String,
-    datacenter: &'a str,
-    agent: &'a str,
-    kind: Audit,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    person: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    accessor: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    description: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    address: Option<IpAddr>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    origin: Option<&'a Origin>,
-    verb: &'a str,
-    object: &'a str,
-    #[serde(skip_serializing_if = "<[Change]>::is_empty")]
-    changes: &'a [Change],
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    more_changes: bool,
-    result: AuditResult,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    status: Option<u16>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    index: Option<u64>,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    reason: &'a str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    note: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    count: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    since: Option<String>,
+pub(super) const fn needs_escape(byte: u8) -> bool {
+    matches!(byte, ..b' ' | b'"' | b'\\')
 }

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use foldhash::fast::RandomState;
 use weft_model::Timestamp;
 use weft_model::acl::Token;
 
@@ -41,7 +42,7 @@ pub(super) struct Summaries {
 
 impl Summaries {
     pub(super) fn new(now: Instant) -> Self {
-        let period = |budget| Period { budget, begun: now, tallies: HashMap::new() };
+        let period = |budget| Period { budget, begun: now, tallies: HashMap::default() };
         Self {
             without_effect: period(WITHOUT_EFFECT),
             volume: Volume::default(),
@@ -111,7 +112,7 @@ struct Volume {
 struct Period {
     budget: Budget,
     begun: Instant,
-    tallies: HashMap<Source, Tally>,
+    tallies: HashMap<Source, Tally, RandomState>,
 }
 
 /// What the requests of one summary have in common.

@@ -23,7 +23,7 @@ impl Shared {
         let Some(log) = self.acl.audit_log() else { return };
         let outcome = match admitted {
             Ok(service) => {
-                Record { changes: vec![Change::new("login", "service", service.as_str())], ..Record::default() }
+                Record { changes: [Change::new("login", "service", service.as_str())].into(), ..Record::default() }
             }
             Err(StreamRefused::Denied(reason) | StreamRefused::Unauthenticated(reason)) => {
                 Record { result: AuditResult::Denied, reason: reason.clone(), ..Record::default() }
@@ -40,6 +40,6 @@ impl Shared {
         actor.identify(&*self.acl, token, &self.store.current());
 
         let object = proxy.map_or_else(|| "proxy".to_owned(), |proxy| format!("proxy {} on {}", proxy.id, proxy.node));
-        log.record(Record { kind: Audit::Login, actor, verb, route: "proxy", object, ..outcome });
+        log.record(&Record { kind: Audit::Login, actor, verb, route: "proxy", object, ..outcome });
     }
 }
