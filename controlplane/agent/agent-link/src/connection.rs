@@ -27,11 +27,10 @@ use weft_raft::TransportError;
 use weft_raft::peer::{self, Tls};
 
 use crate::message::{HELLO, Hello, RESOLVE_TOKEN, TOKEN};
+use crate::relayed::{CONNECTION_WINDOW, RelayedBodies, WINDOW};
 
 /// The interval and the timeout of HTTP/2 keep-alive pings to the connected server.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_millis(1000), Duration::from_millis(1500));
-const WINDOW: u32 = 1 << 20;
-const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// The time limit for a server's answer to the first message on a connection.
 pub const GREETING_MAX: Duration = Duration::from_secs(3);
@@ -93,6 +92,7 @@ struct Inner {
     state: watch::Sender<ConnectionState>,
     /// The last failure to connect to a server that was logged, and when.
     last_logged: Mutex<Option<(Instant, RequestError)>>,
+    relayed: RelayedBodies,
 }
 
 /// The latest attempt to connect to a server.
@@ -185,6 +185,7 @@ impl Servers {
             sought,
             state: watch::Sender::default(),
             last_logged: Mutex::default(),
+            relayed: RelayedBodies::default(),
         }))
     }
 
@@ -209,6 +210,10 @@ impl Servers {
             let failure = RequestError::Unreachable(format!("no connection within {REACH_MAX:?}"));
             Err(self.0.failure.lock().get_or_insert(failure).clone())
         })
+    }
+
+    pub(crate) fn relayed(&self) -> &RelayedBodies {
+        &self.0.relayed
     }
 
     pub fn node(&self) -> &Node {

@@ -130,7 +130,7 @@ impl Forwarder {
             };
 
             match connection.send(Request::from_parts(head.clone(), body)).await {
-                Ok(response) => return Ok(answer(response)),
+                Ok(response) => return Ok(answer(response).map(|body| self.servers.relayed().relay(body))),
                 Err(SendError::NotSent(request)) => {
                     self.servers.retire(&connection);
                     stream = buffered.is_none().then(|| request.into_body());

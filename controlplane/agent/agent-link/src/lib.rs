@@ -9,3 +9,4 @@
 pub mod connection;
 pub mod forward;
 pub mod message;
+mod relayed;

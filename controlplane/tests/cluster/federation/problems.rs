@@ -1,6 +1,7 @@
 //! Problems, rate limits and the quota, through a client agent and another datacenter.
 
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
 use weft_model::Problem;
 use weft_testkit::{Cluster, Reply, Server, until_ok};
 
@@ -9,11 +10,7 @@ use super::{ACLS, ROOT, SECOND, federation};
 #[tokio::test]
 async fn errors_and_limits_reach_the_caller_over_every_hop() {
     let mut cluster = federation(2, ACLS).await;
-    configure(&cluster, &format!(r#"acl {{ enabled = true  tokens {{ agent = "{ROOT}" }} }}"#));
-    let mut setup = cluster.setup(101);
-    setup.is_server = false;
-    setup.retry_join = vec![cluster.address(1)];
-    let agent = Server::start(setup, cluster.path());
+    let agent = client_agent(&cluster);
     let primary = &cluster.servers[0];
     let secondary = &cluster.servers[1];
     until_answer(&agent, "PUT /v1/kv/a?dc=dc2", |reply| reply.status == 200).await;
@@ -65,6 +62,48 @@ async fn errors_and_limits_reach_the_caller_over_every_hop() {
     cluster.servers[1].kill();
     let outage = problem(&send(&agent, ROOT, "GET /v1/kv/a?dc=dc2", &Value::Null).await);
     assert_eq!((outage.status, outage.plain_status), (503, 500));
+}
+
+#[tokio::test]
+async fn unread_responses_hold_up_no_other_client() {
+    let cluster = federation(2, ACLS).await;
+    let agent = client_agent(&cluster);
+    until_answer(&agent, "PUT /v1/kv/a?dc=dc2", |reply| reply.status == 200).await;
+    let value = json!("x".repeat(500_000));
+    assert_eq!(send(&agent, ROOT, "PUT /v1/kv/large?dc=dc2", &value).await.status, 200);
+
+    // Together, these exceed what either link keeps for its clients.
+    let large = "/v1/kv/large?raw&dc=dc2";
+    for asked in [&agent, &cluster.servers[0]] {
+        let mut unread = leave_unread(asked, large, 150).await;
+        unread.extend(leave_unread(asked, large, 150).await);
+        assert!(unread.iter().all(|response| response.status() == 200));
+        assert_eq!(send(&agent, ROOT, &format!("GET {large}"), &Value::Null).await.json(), value);
+    }
+    assert_eq!(agent.log().matches("connected to a server").count(), 1, "{}", agent.log());
+}
+
+/// Sends requests over HTTP/2 with a tiny window, so that no buffer of the kernel takes the responses.
+async fn leave_unread(agent: &Server, path: &str, count: usize) -> Vec<http::Response<impl Sized + use<>>> {
+    let stream = TcpStream::connect(agent.setup.http_address()).await.unwrap();
+    let mut builder = weft_http::http2_client();
+    builder.initial_stream_window_size(1);
+    let (mut sender, _) = weft_http::connect_http2(builder, Box::new(stream), "agent").await.unwrap();
+
+    let mut responses = Vec::new();
+    for _ in 0..count {
+        let request = http::Request::get(format!("http://agent{path}")).header("x-consul-token", ROOT);
+        responses.push(sender.send_request(request.body(weft_http::Body::empty()).unwrap()).await.unwrap());
+    }
+    responses
+}
+
+fn client_agent(cluster: &Cluster) -> Server {
+    configure(cluster, &format!(r#"acl {{ enabled = true  tokens {{ agent = "{ROOT}" }} }}"#));
+    let mut setup = cluster.setup(101);
+    setup.is_server = false;
+    setup.retry_join = vec![cluster.address(1)];
+    Server::start(setup, cluster.path())
 }
 
 fn configure(cluster: &Cluster, hcl: &str) {
