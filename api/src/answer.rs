@@ -16,6 +16,7 @@ use weft_host::Contact;
 use weft_host::admission::Unread;
 use weft_model::ErrorCode;
 
+use crate::counted_body;
 use crate::error::{ApiError, shortened};
 
 pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
@@ -43,18 +44,6 @@ pub(crate) struct Answer {
     /// The error that this response reports. It becomes an extension of the response.
     error: Option<ApiError>,
     unread: Option<Unread>,
-}
-
-/// A body that counts for its client until the connection has sent or dropped it.
-struct CountedBody {
-    bytes: Bytes,
-    _unread: Unread,
-}
-
-impl AsRef<[u8]> for CountedBody {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
 }
 
 enum Content {
@@ -104,6 +93,15 @@ impl Answer {
     /// The response of a read whose body has to wait. [`Answer::completed`] waits for it.
     pub(crate) fn later(body: impl Future<Output = Self> + Send + 'static) -> Self {
         Self::of(Content::Later(Box::pin(body)))
+    }
+
+    pub(crate) const fn is_later(&self) -> bool {
+        matches!(self.content, Content::Later(_))
+    }
+
+    /// The body of an [`Answer::stream`].
+    pub(crate) const fn stream_mut(&mut self) -> Option<&mut Body> {
+        if let Content::Stream(_, body) = &mut self.content { Some(body) } else { None }
     }
 
     /// The response with the body of an [`Answer::later`].
@@ -257,7 +255,7 @@ impl Answer {
             Content::Empty => (None, Body::empty()),
             Content::Ready(content_type, bytes) => {
                 let bytes = match self.unread {
-                    Some(unread) => Bytes::from_owner(CountedBody { bytes, _unread: unread }),
+                    Some(unread) => counted_body::bytes(bytes, unread.into()),
                     None => bytes,
                 };
                 (Some(content_type), Body::from(bytes))

@@ -21,6 +21,7 @@ mod call;
 mod candidate;
 mod clean_path;
 mod consistency;
+mod counted_body;
 mod datacenter;
 mod enforced;
 mod error;

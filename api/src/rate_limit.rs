@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
+use axum::response::Response;
 use http::StatusCode;
-use http::header::RETRY_AFTER;
+use http::header::{CONTENT_LENGTH, RETRY_AFTER};
 use tokio::sync::OwnedSemaphorePermit;
 use weft_host::Host;
 use weft_host::admission::{AnswerBudget, Client, Excess, Mode, Operation, Unread};
@@ -17,13 +18,17 @@ use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
 use crate::answer::{Answer, Layout};
-use crate::body;
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::route::{Access, Options, Route, Verb};
+use crate::{body, counted_body};
 
 /// How long a refusal is held back. A client that repeats its request at once would otherwise keep a core busy.
 const REFUSAL_DELAY: Duration = Duration::from_millis(100);
+
+/// How the refusal of a response ends.
+const BY_SIZE: &str = " by the size of its responses";
+const BY_UNREAD: &str = " by responses that it has not read";
 
 /// Counts a request, and returns the limit for which it must be refused.
 pub(crate) fn exceeded(host: &Host, route: &Route, token: &Secret, request: &Request) -> Option<Excess> {
@@ -74,9 +79,13 @@ pub(crate) struct AnswerLimit(Option<(Arc<AnswerBudget>, Arc<ApiMetrics>)>);
 
 impl AnswerLimit {
     pub(crate) fn of(call: &ApiCall) -> Self {
-        let rates = &call.host.admission.rates;
-        let budget = if rates.is_on() { rates.answers(client(&call.host, &call.token, call.caller)) } else { None };
-        Self(budget.map(|budget| (budget, Arc::clone(&call.host.metrics))))
+        Self::new(&call.host, &call.token, call.caller)
+    }
+
+    pub(crate) fn new(host: &Host, token: &Secret, address: Option<IpAddr>) -> Self {
+        let rates = &host.admission.rates;
+        let budget = if rates.is_on() { rates.answers(client(host, token, address)) } else { None };
+        Self(budget.map(|budget| (budget, Arc::clone(&host.metrics))))
     }
 
     pub(crate) const fn is_on(&self) -> bool {
@@ -85,23 +94,56 @@ impl AnswerLimit {
 
     /// Encodes the response of a read, or replaces it by a refusal. Admission is too early for this, because any number
     /// of admitted reads can wait for the same change.
-    pub(crate) fn render(&self, answer: Answer, layout: Layout) -> Answer {
+    pub(crate) fn render(&self, mut answer: Answer, layout: Layout) -> Answer {
         let Some((budget, metrics)) = &self.0 else { return answer.rendered(layout) };
-        let refuse = |cause: &str| {
-            let excess = budget.excess(Instant::now());
-            metrics.excess(&excess);
-            too_many(excess, cause)
-        };
         if budget.is_spent(Instant::now()) {
-            return refuse(" by the size of its responses");
+            return refuse(budget, metrics, BY_SIZE);
+        }
+
+        if let Some(body) = answer.stream_mut() {
+            if budget.is_full() {
+                return refuse(budget, metrics, BY_UNREAD);
+            }
+            *body = counted_body::paced(std::mem::take(body), Arc::clone(budget));
+            return answer;
         }
 
         let answer = answer.rendered(layout);
         let unread = budget.spend(answer.rendered_len(), Instant::now());
         if unread.as_ref().is_some_and(Unread::is_excess) {
-            return refuse(" by responses that it has not read");
+            return refuse(budget, metrics, BY_UNREAD);
         }
         answer.counted_as(unread)
+    }
+
+    /// Waits for a body that depends on other datacenters, and then renders it.
+    pub(crate) async fn complete(&self, answer: Answer, layout: Layout) -> Answer {
+        if answer.is_later() { self.render(Box::pin(answer.completed()).await, layout) } else { answer }
+    }
+
+    /// Counts the response of another datacenter. Only that of a GET can be refused, because a write has happened.
+    pub(crate) fn relay(&self, mut response: Response, verb: Verb) -> Response {
+        let Some((budget, metrics)) = &self.0 else { return response };
+        let refusal = |cause: &str| refuse(budget, metrics, cause).into_response(Layout::Compact);
+        let is_read = verb == Verb::Get;
+        if is_read && budget.is_spent(Instant::now()) {
+            return refusal(BY_SIZE);
+        }
+
+        let length = response.body().size_hint().exact().and_then(|bytes| u32::try_from(bytes).ok());
+        let Some(length) = length else {
+            if is_read && budget.is_full() {
+                return refusal(BY_UNREAD);
+            }
+            return response.map(|body| counted_body::paced(body, Arc::clone(budget)));
+        };
+
+        let Some(unread) = budget.spend(length as usize, Instant::now()) else { return response };
+        if is_read && unread.is_excess() {
+            return refusal(BY_UNREAD);
+        }
+        response.headers_mut().insert(CONTENT_LENGTH, length.into());
+        response.map(|body| counted_body::parts(body, unread))
     }
 
     /// Encodes the results of a transaction when its client has room for them. It may have written, so it is not refused.
@@ -120,6 +162,12 @@ impl AnswerLimit {
         let unread = budget.spend(answer.rendered_len(), Instant::now());
         answer.counted_as(unread)
     }
+}
+
+fn refuse(budget: &AnswerBudget, metrics: &ApiMetrics, cause: &str) -> Answer {
+    let excess = budget.excess(Instant::now());
+    metrics.excess(&excess);
+    too_many(excess, cause)
 }
 
 fn client(host: &Host, token: &Secret, address: Option<IpAddr>) -> Client {

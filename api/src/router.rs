@@ -228,7 +228,8 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     }
 
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
-        let response = datacenter::forward(&host, &datacenter, request, layout).await;
+        let limit = AnswerLimit::new(&host, &sender.token, request.extensions().get::<Caller>().map(|caller| caller.0));
+        let response = limit.relay(datacenter::forward(&host, &datacenter, request, layout).await, route.verb);
         timer.record(begun.elapsed());
         return end_span(response);
     }
@@ -355,8 +356,9 @@ async fn run(
     // Validate `?enforced` and `?cut` before anything is written. `None` for routes that write no policy.
     let write = PolicyWrite::of(&call)?;
     let conversion = call.conversion();
+    let limit = AnswerLimit::of(&call);
 
-    let mut result = answer(route, &pattern.shared, call).await;
+    let mut result = answer(route, &pattern.shared, call, &limit).await;
     // Convert the namespace-qualified names in the response to Consul's form.
     if let Some(conversion) = conversion {
         let is_large = result.as_ref().is_ok_and(|answer| answer.rendered_len() > POOLED_CONVERSION_BYTES);
@@ -366,13 +368,14 @@ async fn run(
 
     // The handler has found that the primary datacenter owns the data, so the request is repeated there.
     if let Some(primary) = result.as_ref().err().and_then(ApiError::primary).map(str::to_owned) {
-        return match write {
+        let answer = match write {
             Some(write) if write.cuts() => {
                 complete(trail.clone(), Box::pin(async move { write.forward(&primary, head, body).await })).await
             }
             Some(write) => write.forward(&primary, head, body).await,
             None => datacenter::forward_to_primary(&host, &primary, head, body).await,
-        };
+        }?;
+        return Ok(Answer::forwarded(limit.relay(answer.into_response(layout), route.verb)));
     }
 
     // With ACLs, a response is withheld if no permission was checked for it.
@@ -446,10 +449,9 @@ fn parse_head(
 
 /// Checks the route's permission and runs its handler: a read that can block, a read that cannot, or an async task.
 /// Costly handlers run in the worker pool, where their JSON is encoded too.
-async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) -> ApiResult {
-    let limit = AnswerLimit::of(&call);
+async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall, limit: &AnswerLimit) -> ApiResult {
     match route.run {
-        Run::Read(view) => read(route, shared, &call, view, &limit).await,
+        Run::Read(view) => read(route, shared, &call, view, limit).await,
         Run::Look(view) => {
             if route.options == Options::Datacenter {
                 // Wait until the local state is as recent as the consistency mode requires.
@@ -463,7 +465,7 @@ async fn answer(route: &'static Route, shared: &ResponseCache, call: ApiCall) ->
             let look =
                 || blocking::once(&call.host.store, evaluate).map(|(answer, _)| limit.render(answer, call.layout));
             let answer = pool::run(route.queue(&call), look).await?;
-            Ok(answer.completed().await)
+            Ok(limit.complete(answer, call.layout).await)
         }
         Run::Act(task) => {
             access::authorize(route, &call, &call.host.store.current())?;
@@ -541,18 +543,14 @@ async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View,
         blocking::until_concluded(store, deadline, || route.queue(call), evaluate, conclude).await?
     };
 
+    let contact = fresh.contact(cluster, known_index != 0);
+    let answer = limit.complete(answer, call.layout).await;
     // A client that took the index of a refusal would miss the change.
     if answer.status == StatusCode::TOO_MANY_REQUESTS {
         return Ok(answer);
     }
 
-    let contact = fresh.contact(cluster, known_index != 0);
-    let answer = answer
-        .completed()
-        .await
-        .number(INDEX, reads.index)
-        .contact(contact)
-        .constant(CONSISTENCY, fresh.consistency.as_str());
+    let answer = answer.number(INDEX, reads.index).contact(contact).constant(CONSISTENCY, fresh.consistency.as_str());
     Ok(if route.cacheable && call.options.cached { answer.cache_hit() } else { answer })
 }
 

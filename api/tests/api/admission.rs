@@ -1,6 +1,9 @@
 //! Rate limits, and the quota on the size of the state.
 
+use axum::body::Body;
+use futures::{FutureExt as _, StreamExt as _};
 use serde_json::{Value, json};
+use tower::ServiceExt as _;
 use weft_host::admission::{AdmissionSettings, Mode, RateLimits, Rates};
 use weft_state::State;
 
@@ -44,6 +47,29 @@ async fn large_responses_use_up_the_reads_of_their_client() {
         let repeated = agent.put("/v1/txn", json!([tree, tree, tree])).await;
         assert_eq!(repeated.status, if status == 200 { 200 } else { 400 });
     }
+}
+
+#[tokio::test]
+async fn streams_count_as_unread_only_while_their_client_does_not_read() {
+    let agent = Agent::start().await;
+    let client = Rates { read: Some(1000.0), write: None };
+    let rates = RateLimits { mode: Mode::Enforcing, client, ..RateLimits::default() };
+    agent.admission.configure(AdmissionSettings { rates, state_max_bytes: 0 });
+    let open = async || {
+        let request = http::Request::get("/v1/agent/metrics/stream").body(Body::empty()).unwrap();
+        agent.router.clone().oneshot(request).await.unwrap()
+    };
+
+    let mut streams = Vec::new();
+    for _ in 0..32 {
+        let response = open().await;
+        assert_eq!(response.status(), 200);
+        streams.push(response.into_body().into_data_stream());
+    }
+    assert_eq!(open().await.status(), 429);
+
+    assert!(streams[0].next().now_or_never().is_none());
+    assert_eq!(open().await.status(), 200);
 }
 
 #[tokio::test]

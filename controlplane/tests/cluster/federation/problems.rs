@@ -81,6 +81,16 @@ async fn unread_responses_hold_up_no_other_client() {
         assert_eq!(send(&agent, ROOT, &format!("GET {large}"), &Value::Null).await.json(), value);
     }
     assert_eq!(agent.log().matches("connected to a server").count(), 1, "{}", agent.log());
+
+    // The other datacenter has no limits, so only the server that relays can refuse.
+    reload(&cluster, r#"limits { request_limits { mode = "enforcing"  token_read_rate = 1000000 } }"#).await;
+    let unread = leave_unread(&cluster.servers[0], large, 80).await;
+    assert_eq!(unread.iter().position(|response| response.status() == 429), Some(68));
+    assert_eq!(send(&agent, ROOT, "GET /v1/snapshot", &Value::Null).await.status, 429);
+    assert_eq!(send(&agent, ROOT, "GET /v1/kv/a?dc=dc2", &Value::Null).await.status, 200);
+
+    drop(unread);
+    until_answer(&agent, "GET /v1/snapshot", |reply| reply.status == 200).await;
 }
 
 /// Sends requests over HTTP/2 with a tiny window, so that no buffer of the kernel takes the responses.

@@ -56,13 +56,36 @@ impl AnswerBudget {
             return None;
         }
 
-        let reads = u32::try_from(bytes / READ_BYTES).unwrap_or(u32::MAX);
-        let mut used = self.used.lock();
-        used.until = Some(used.until.map_or(now, |until| until.max(now)) + cost(reads, self.read_rate));
+        self.charge(bytes, now);
+        Some(self.hold(bytes))
+    }
 
+    /// Counts a part of a stream, given how many bytes it has `sent` before. Returns the pause before the next part,
+    /// which leaves half of the client's burst to its other reads.
+    pub fn pace(&self, sent: usize, bytes: usize, now: Instant) -> Duration {
+        let uncounted = sent % READ_BYTES + bytes;
+        if uncounted < READ_BYTES {
+            return Duration::ZERO;
+        }
+        self.charge(uncounted, now).saturating_duration_since(now + CLIENT_BURST / 2)
+    }
+
+    /// Counts bytes as unread, without using up the rate.
+    #[must_use]
+    pub fn hold(self: &Arc<Self>, bytes: usize) -> Unread {
+        let mut used = self.used.lock();
         let is_excess = used.unread_bytes >= UNREAD_BYTES_MAX;
         used.unread_bytes += bytes;
-        Some(Unread { budget: Arc::clone(self), bytes, is_excess })
+        Unread { budget: Arc::clone(self), bytes, is_excess }
+    }
+
+    /// Returns the time until which the rate is used up.
+    fn charge(&self, bytes: usize, now: Instant) -> Instant {
+        let reads = u32::try_from(bytes / READ_BYTES).unwrap_or(u32::MAX);
+        let mut used = self.used.lock();
+        let until = used.until.map_or(now, |until| until.max(now)) + cost(reads, self.read_rate);
+        used.until = Some(until);
+        until
     }
 
     /// Describes a read that this budget refuses.
@@ -104,6 +127,21 @@ mod tests {
 
         drop(first);
         assert!(!budget.is_full());
+    }
+
+    #[test]
+    fn a_stream_of_small_parts_gets_the_rate_and_leaves_room_for_reads() {
+        const PART: usize = READ_BYTES / 4;
+        let budget = AnswerBudget::new(Client::Local, 10.0);
+        let start = Instant::now();
+
+        let mut now = start;
+        for part in 0..400 {
+            let pause = budget.pace(part * PART, PART, now);
+            assert!(!budget.is_spent(now));
+            now += pause;
+        }
+        assert_eq!(now - start, Duration::from_secs(9));
     }
 
     #[test]
