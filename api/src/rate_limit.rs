@@ -70,8 +70,11 @@ pub(crate) async fn turn(call: &ApiCall) -> Result<Option<OwnedSemaphorePermit>,
         return Ok(None);
     }
 
-    let turn = Box::pin(rates.turn(client(&call.host, &call.token, call.caller), call.body.len())).await;
-    turn.map_err(|backlog| ApiError::new(StatusCode::TOO_MANY_REQUESTS, backlog.to_string()))
+    let client = client(&call.host, &call.token, call.caller);
+    Box::pin(rates.turn(client, call.body.len())).await.map_err(|backlog| {
+        call.host.metrics.excess(&backlog.excess(client));
+        ApiError::new(StatusCode::TOO_MANY_REQUESTS, backlog.to_string())
+    })
 }
 
 /// The limit on the large responses to a request's client. It does nothing unless `token_read_rate` is enforced.

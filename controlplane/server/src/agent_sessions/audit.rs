@@ -62,6 +62,7 @@ impl PendingRecord<'_> {
                 self.record.reason.clone_from(reason);
                 AuditResult::Denied
             }
+            Err(AgentError(StatusCode::TOO_MANY_REQUESTS, _)) => AuditResult::Limited,
             Err(_) => AuditResult::Failed,
         };
     }

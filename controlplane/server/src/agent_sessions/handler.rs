@@ -15,6 +15,7 @@ use weft_agent_link::message::{Aliased, Apply, Ask, AskAliased, Heartbeat, Hello
 use weft_checks::CheckResult;
 use weft_host::access::{AccessControl as _, Bearer, TokenLabel, UnknownToken};
 use weft_host::admission::{Admission, Client, Mode, Operation};
+use weft_host::metrics::ApiMetrics;
 use weft_membership::agent_tls::DatacenterTls;
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
@@ -49,6 +50,7 @@ pub(crate) struct AgentHandler {
     pub(crate) raft: Arc<Raft>,
     pub(crate) acl: Acl,
     pub(crate) admission: Arc<Admission>,
+    pub(crate) metrics: Arc<ApiMetrics>,
     pub(crate) last_seen: LastSeen,
     pub(crate) datacenter: Datacenter,
     pub(crate) tls: DatacenterTls,
@@ -226,11 +228,17 @@ impl AgentHandler {
         let bytes = weft_codec::msgpack::to_vec(command).map_or(0, |encoded| encoded.len());
         if matches!(command, Command::Register(registration) if !registration.services.is_empty() || bytes > SMALL_WRITE_BYTES)
             && let Err(excess) = rates.admit(client, Operation::Write, bytes, Instant::now().into_std())
-            && excess.mode == Mode::Enforcing
         {
-            return Err(too_many(format!("{}: {excess}", ErrorCode::RateLimited)));
+            self.metrics.excess(&excess);
+            if excess.mode == Mode::Enforcing {
+                return Err(too_many(format!("{}: {excess}", ErrorCode::RateLimited)));
+            }
         }
-        rates.turn(client, bytes).await.map_err(|backlog| too_many(backlog.to_string()))
+
+        rates.turn(client, bytes).await.map_err(|backlog| {
+            self.metrics.excess(&backlog.excess(client));
+            too_many(backlog.to_string())
+        })
     }
 
     pub(super) async fn check_quota(&self, command: &Command) -> Result<(), AgentError> {

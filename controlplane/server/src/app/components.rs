@@ -200,6 +200,7 @@ impl Components {
                 raft,
                 acl: self.common.acl.clone(),
                 admission: Arc::clone(&self.common.admission),
+                metrics: Arc::clone(&self.host.metrics),
                 last_seen: member.last_seen.clone(),
                 datacenter: node.datacenter.clone(),
                 tls,

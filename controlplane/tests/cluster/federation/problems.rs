@@ -9,7 +9,8 @@ use super::{ACLS, ROOT, SECOND, federation};
 
 #[tokio::test]
 async fn errors_and_limits_reach_the_caller_over_every_hop() {
-    let mut cluster = federation(2, ACLS).await;
+    let settings = format!(r#"{ACLS} telemetry {{ prometheus_retention_time = "1m" }}"#);
+    let mut cluster = federation(2, &settings).await;
     let agent = client_agent(&cluster);
     let primary = &cluster.servers[0];
     let secondary = &cluster.servers[1];
@@ -58,6 +59,13 @@ async fn errors_and_limits_reach_the_caller_over_every_hop() {
         assert!(reply.header("retry-after").unwrap().parse::<u32>().unwrap() > 100);
     }
     assert_eq!(send(&agent, ROOT, "PUT /v1/kv/b", &json!(1)).await.status, 200);
+
+    // The server has counted these three refusals, and also counts those of a client agent's sync.
+    send(&agent, flooding, "PUT /v1/agent/service/register", &json!({"Name": "limited"})).await;
+    until_answer(primary, "GET /v1/agent/metrics?format=prometheus", |reply| {
+        reply.text().lines().any(|line| line.contains(r#"limit_type="token/write""#) && !line.ends_with(" 3"))
+    })
+    .await;
 
     cluster.servers[1].kill();
     let outage = problem(&send(&agent, ROOT, "GET /v1/kv/a?dc=dc2", &Value::Null).await);

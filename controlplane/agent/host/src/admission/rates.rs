@@ -110,6 +110,14 @@ pub struct Excess {
 #[error("too many writes of this token are waiting for the log: try again later")]
 pub struct Backlog;
 
+impl Backlog {
+    /// The refusal as metrics count it.
+    #[must_use]
+    pub const fn excess(self, client: Client) -> Excess {
+        Excess { client: Some(client), is_write: true, mode: Mode::Enforcing, retry_after: Duration::ZERO }
+    }
+}
+
 /// The budgets of a server.
 #[derive(Default)]
 pub struct RateLimiter(Mutex<Budgets>);
