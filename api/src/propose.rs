@@ -69,7 +69,9 @@ impl ApiCall {
             Err(error @ ProposeError::Refused(weft_model::ApplyError::Refused(_))) => {
                 let errors = [TxnError { op: 0, what: error.to_string() }];
                 Box::pin(side_effects::note_conflicts(self, &config_operations, &errors)).await;
-                return Err(ApiError::from(error).plain_status(self.status_of_mistake()));
+                return Err(ApiError::from(error)
+                    .caused_by(config_operations.first())
+                    .plain_status(self.status_of_mistake()));
             }
             Err(error) => return Err(error.into()),
         };

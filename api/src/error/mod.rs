@@ -13,7 +13,7 @@ use weft_host::documents::catalog::Invalid;
 use weft_host::{AuthorityError, ClusterError, EstablishError, HeartbeatError, ReloadError};
 use weft_model::acl::Permission;
 use weft_model::problem::{MissingPermission, ProblemCause};
-use weft_model::{ApplyError, Datacenter, ErrorCode, Faults};
+use weft_model::{ApplyError, Datacenter, ErrorCode, Faults, TxnOp};
 use weft_state::ProposeError;
 
 /// The largest number of faults of a document that an error lists.
@@ -92,6 +92,19 @@ impl ApiError {
     #[must_use]
     pub(crate) fn field(mut self, field: &str) -> Self {
         self.details.field = known_field(field);
+        self
+    }
+
+    /// Names the field of a conflict by the refused operation, if the message alone does not tell it.
+    #[must_use]
+    pub(crate) fn caused_by(self, operation: Option<&TxnOp>) -> Self {
+        if let Some(operation) = operation
+            && self.kind == ErrorCode::Conflict
+            && self.details.field.is_none()
+        {
+            let field = fields::of_conflict(operation, &self.text);
+            return self.field(field);
+        }
         self
     }
 
@@ -245,7 +258,7 @@ impl From<HeartbeatError> for ApiError {
     fn from(error: HeartbeatError) -> Self {
         match &error {
             HeartbeatError::Unknown(_) => Self::not_found(error.to_string()),
-            HeartbeatError::NotTtl(_) => Self::of(ErrorCode::Conflict, error.to_string()),
+            HeartbeatError::NotTtl(_) => Self::of(ErrorCode::Conflict, error.to_string()).field("CheckID"),
             HeartbeatError::Unavailable(_) => Self::unavailable(error.to_string()),
         }
     }

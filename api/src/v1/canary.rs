@@ -94,7 +94,8 @@ pub(crate) async fn start(call: ApiCall) -> ApiResult {
             stored.name,
             stored.to,
             stored.phase()
-        ))),
+        ))
+        .field("Name")),
         // The mark or the resource that the entry comes from stays.
         Some(stored) => {
             let meta = if wanted.meta.is_empty() { &stored.meta } else { &wanted.meta }.clone();

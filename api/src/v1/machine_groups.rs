@@ -130,7 +130,8 @@ fn check_prefix(view: &StateView<'_>, group: &str) -> Result<(), ApiError> {
         if is_name_in_group(&name.as_str().to_ascii_lowercase(), group) && is_server(view, name) {
             return Err(conflict(format!(
                 "Group: the name of the server {name} begins with {group}-: choose another name"
-            )));
+            ))
+            .field("Group"));
         }
     }
     Ok(())

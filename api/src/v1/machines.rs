@@ -65,12 +65,13 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
     require_acls(&call)?;
     let state = call.caught_up().await?;
     if is_server(&StateView::new(&state), &node) {
-        return Err(conflict(format!("Node: {node} is a server: choose another name")));
+        return Err(conflict(format!("Node: {node} is a server: choose another name")).field("Node"));
     }
     if !request.replace && exists(&StateView::new(&state), &node) {
         return Err(conflict(format!(
             "Node: {node} exists already: choose another name, or let the token's user take its place with --replace"
-        )));
+        ))
+        .field("Node"));
     }
 
     let secret = Secret::from(Uuid::new_v4().to_string().as_str());
@@ -115,7 +116,7 @@ fn check_grant(view: &StateView<'_>, grantee: &Grantee, added: &MachineServices)
     }
 
     for services in present {
-        combine_services(services, added).map_err(|error| conflict(error.to_string()))?;
+        combine_services(services, added).map_err(|error| conflict(error.to_string()).field("Services"))?;
     }
     Ok(())
 }

@@ -45,8 +45,9 @@ pub(crate) async fn token(call: ApiCall) -> ApiResult {
 
     // A peering that already existed has kept its ID.
     let stored = StateView::new(&call.host.store.current()).peering(&name);
-    let stored = stored
-        .ok_or_else(|| ApiError::of(ErrorCode::Conflict, format!("The peering {name:?} was deleted meanwhile")))?;
+    let stored = stored.ok_or_else(|| {
+        ApiError::of(ErrorCode::Conflict, format!("The peering {name:?} was deleted meanwhile")).field("PeerName")
+    })?;
     Ok(Answer::json(PeeringTokenAnswer { peering_token: encode_token(stored.value.id)? }))
 }
 

@@ -49,11 +49,17 @@ pub(crate) async fn with_entries(call: ApiCall) -> ApiResult {
     let after = prove_for_read(|| {
         let ops = candidate::of_body(&call)?;
         let acl_filter = call.acl_filter(&before)?;
-        Ok::<_, ApiError>(ops.and_then(|ops| candidate::for_reader(&before, &ops, &|need| acl_filter.allows(need))))
+        let ops = match ops {
+            Ok(ops) => ops,
+            Err(errors) => return Ok(Err(super::txn::answer(Err(errors), None))),
+        };
+
+        let after = candidate::for_reader(&before, &ops, &|need| acl_filter.allows(need));
+        Ok::<_, ApiError>(after.map_err(|errors| super::txn::conflicts(errors, |position| ops.get(position))))
     });
     match after.await?? {
         Ok(after) => answer(call, Arc::new(after), Some(before.index())).await,
-        Err(errors) => Ok(super::txn::answer(Err(errors), None)),
+        Err(refusal) => Ok(refusal),
     }
 }
 

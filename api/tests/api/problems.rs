@@ -35,6 +35,7 @@ async fn every_recorded_mistake_is_a_problem_of_the_caller() {
             assert_eq!(answer.header("content-type"), Problem::CONTENT_TYPE, "{}", request.path);
             let problem: Problem = serde_json::from_str(&answer.text).unwrap();
             assert!(answer.status < 500, "{}: {problem:?}", request.path);
+            assert!(answer.status != 409 || problem.field.is_some(), "a conflict without a field: {problem:?}");
             assert_eq!((problem.status, problem.plain_status), (answer.status, plain.status));
             assert_eq!(answer.header("x-consul-index"), plain.header("x-consul-index"));
 
@@ -90,4 +91,30 @@ async fn a_transaction_names_the_operation_and_its_field() {
     assert_eq!(answer.status, 400);
     assert_eq!(answer.json()["errors"][0]["operation"], 1);
     assert_eq!(answer.json()["errors"][0]["field"], "Sources[0].Action");
+}
+
+#[tokio::test]
+async fn a_conflict_between_entries_names_the_field_of_the_written_one() {
+    let agent = Agent::start().await;
+    let defaults = |protocol: &str| json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol});
+    let splitter = |name: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100}]});
+    agent.done("/v1/config", defaults("http")).await;
+    agent.done("/v1/config", splitter("web")).await;
+
+    let resolver = |field: &str, value: Value| json!({"Kind": "service-resolver", "Name": "web", field: value});
+    let permission = json!({"Action": "allow", "HTTP": {"PathExact": "/"}});
+    let sources = json!([{"Name": "web", "Permissions": [permission]}]);
+    for (entry, field) in [
+        (defaults("tcp"), "Protocol"),
+        (splitter("db"), "Splits"),
+        (resolver("Redirect", json!({"Service": "db"})), "Redirect"),
+        (resolver("Failover", json!({"*": {"Service": "db"}})), "Failover"),
+        (json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}), "Sources"),
+    ] {
+        let operations = json!([{"Config": {"Verb": "set", "Entry": entry}}]);
+        for (path, body) in [("/v1/config", &entry), ("/v1/txn", &operations), ("/v1/txn?dry-run", &operations)] {
+            let answer = agent.send("PUT", path, &[ACCEPT], &body.to_string()).await;
+            assert_eq!((answer.status, answer.json()["field"].as_str()), (409, Some(field)), "{path}: {}", answer.text);
+        }
+    }
 }

@@ -163,10 +163,12 @@ pub(crate) async fn clone(call: ApiCall) -> ApiResult {
     let former = StateView::new(&state).token(accessor).filter(|token| !token.value.is_expired(now()));
     let former = former.ok_or_else(ApiError::no_acl_object)?.value;
     if former.accessor == Token::ANONYMOUS {
-        return Err(ApiError::of(ErrorCode::Conflict, "Cannot clone the anonymous token"));
+        return Err(ApiError::of(ErrorCode::Conflict, "Cannot clone the anonymous token").field("AccessorID"));
     }
     if !former.auth_method.is_empty() {
-        return Err(ApiError::of(ErrorCode::Conflict, "Cannot clone a token created from an auth method"));
+        return Err(
+            ApiError::of(ErrorCode::Conflict, "Cannot clone a token created from an auth method").field("AccessorID")
+        );
     }
 
     let secret = Uuid::new_v4().to_string();
@@ -276,7 +278,8 @@ pub(crate) async fn delete(call: ApiCall) -> ApiResult {
         return Err(ApiError::of(
             ErrorCode::Conflict,
             "Deletion of the request's authorization token is not permitted",
-        ));
+        )
+        .field("AccessorID"));
     }
 
     revocation::delete(&call, Deletion::Token(accessor), revocation::wanted(&call, &state)?).await?;

@@ -186,7 +186,8 @@ async fn force_leave_wan(call: &ApiCall) -> ApiResult {
         return Err(ApiError::of(
             ErrorCode::Conflict,
             format!("Datacenter {datacenter} lists its servers itself: remove {node} there"),
-        ));
+        )
+        .field("node"));
     }
     if other.servers.is_empty()
         && call.host.store.current().is_for_primary(&FederationOp::Forget(other.name.clone()).into())
@@ -195,7 +196,8 @@ async fn force_leave_wan(call: &ApiCall) -> ApiResult {
         return Err(ApiError::of(
             ErrorCode::Conflict,
             format!("{node} is the last server: run `weft datacenter forget {datacenter}`"),
-        ));
+        )
+        .field("node"));
     }
 
     let op = if other.servers.is_empty() { FederationOp::Forget(other.name) } else { FederationOp::Update(other) };

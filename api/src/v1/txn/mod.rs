@@ -128,7 +128,12 @@ async fn write(call: &ApiCall, ops: Vec<request::Op>) -> ApiResult {
     if !reserved.is_empty() {
         return Ok(answer(Err(reserved), None));
     }
+
+    let entries = Vec::from_iter(ops.iter().map(|op| op.is_config().then(|| op.clone())));
     match call.propose_once(Command::Txn(ops)).await? {
+        Reply::Txn(Err(errors)) if entries.iter().any(Option::is_some) => {
+            Ok(conflicts(errors, |position| entries.get(position)?.as_ref()))
+        }
         Reply::Txn(outcome) => Ok(answer(authorize::filter(call, &state, outcome)?, None)),
         Reply::Done | Reply::Swapped(_) | Reply::Serial(_) | Reply::Assigned(_) => {
             Err(ApiError::failed("internal error: the transaction returned no results"))
@@ -160,7 +165,7 @@ async fn dry_run(call: &ApiCall, ops: &[TxnOp]) -> ApiResult {
         Ok(after) => after,
         Err(errors) => {
             side_effects::note_conflicts(call, ops, &errors).await;
-            return Ok(answer(Err(errors), None));
+            return Ok(conflicts(errors, |position| ops.get(position)));
         }
     };
 
@@ -183,6 +188,13 @@ pub(super) fn answer(outcome: TxnOutcome, read: Option<QueryMeta>) -> Answer {
             failure(errors.into_iter().map(|error| (error.op, ApiError::refused(error.what))).collect(), read)
         }
     }
+}
+
+/// The answer to refused changes of config entries. `operation` finds one by its position.
+pub(super) fn conflicts<'a>(errors: Vec<TxnError>, operation: impl Fn(usize) -> Option<&'a TxnOp>) -> Answer {
+    let failed =
+        errors.into_iter().map(|error| (error.op, ApiError::refused(error.what).caused_by(operation(error.op))));
+    failure(failed.collect(), None)
 }
 
 /// The answer to a transaction whose operations at these positions have failed.
