@@ -5,6 +5,7 @@
 mod derived;
 mod parameter;
 mod policy_files;
+mod previous_names;
 mod walk;
 
 use serde_json::{Map, Value, json};
@@ -40,7 +41,7 @@ pub(crate) fn of(routes: impl Iterator<Item = &'static Route>, version: &str) ->
         "paths": paths,
         // A request without a token has the permissions of the agent's default token, or of the anonymous one.
         "security": [{"BearerToken": []}, {"ConsulToken": []}, {}],
-        "components": {"schemas": schemas(), "securitySchemes": security_schemes()},
+        "components": {"schemas": previous_names::add(schemas()), "securitySchemes": security_schemes()},
     })
 }
 

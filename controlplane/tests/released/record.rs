@@ -11,7 +11,7 @@ use weft_testkit::{Cluster, Server, reserve};
 
 use crate::commands::tree;
 use crate::recorded::{ADDRESS, home, json, server};
-use crate::surface::routes;
+use crate::surface::{routes, schemas};
 
 /// Sends the writes of `fill.json`. `{ID}` in a path stands for the last `ID` in a response, and `{TOMORROW}` in a body for
 /// the time in a day.
@@ -52,6 +52,7 @@ async fn keep_a_released_version() {
     let server = &cluster.servers[0];
     let description = server.get("/v1/weft/openapi.json").await;
     fs::write(folder.join("routes.txt"), Vec::from_iter(routes(&description)).join("\n") + "\n").unwrap();
+    fs::write(folder.join("schemas.txt"), Vec::from_iter(schemas(&description)).join("\n") + "\n").unwrap();
 
     let plan = json(&home().join("fill.json"));
     fill(server, &plan["writes"]).await;

@@ -1,5 +1,5 @@
-//! The current build still has all API routes and parameters, commands and flags, and configuration keys of released
-//! versions.
+//! The current build still has all API routes, parameters and schemas, commands and flags, and configuration keys of
+//! released versions.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +25,19 @@ pub(crate) fn routes(description: &Value) -> BTreeSet<String> {
         }
     }
     routes
+}
+
+/// The names of the schemas of an OpenAPI description.
+pub(crate) fn schemas(description: &Value) -> BTreeSet<String> {
+    description["components"]["schemas"].as_object().unwrap().keys().cloned().collect()
+}
+
+#[test]
+fn no_schema_is_missing() {
+    let today = schemas(&weft_api::openapi_document(""));
+    let kept = releases().into_iter().flat_map(|release| lines(&release.join("schemas.txt")));
+    let missing: Vec<_> = kept.filter(|name| !today.contains(name)).collect();
+    assert!(missing.is_empty(), "add these to api/src/openapi/previous_names.rs: {missing:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,9 +2,10 @@
 //! tests compare it.
 //!
 //! ```text
-//! names ─schemars─> schemas of requests, schemas of answers ─plain─> one set ─edges─> components.json
+//! names ─schemars─> schemas of requests, schemas of answers ─plain─> one set ─edges, constraints─> components.json
 //! ```
 
+mod constraints;
 mod edges;
 mod names;
 mod plain;
@@ -80,6 +81,7 @@ fn components() -> Schemas {
 
     edges::add(&mut schemas);
     plain::name_inner_objects(&mut schemas);
+    constraints::add(&mut schemas);
     plain::name_maps(&mut schemas);
     plain::describe_by_types(&mut schemas);
     schemas.sort_keys();

@@ -41,7 +41,7 @@ generator=oapi-codegen@v2.9.0
 [ -x "$WEFT_CACHE/$generator/oapi-codegen" ] ||
     GOBIN=$WEFT_CACHE/$generator "$go" install github.com/oapi-codegen/oapi-codegen/v2/cmd/$generator
 mkdir weft
-"$WEFT_CACHE/$generator/oapi-codegen" -generate types,client -package weft openapi.json >weft/client.go
+"$WEFT_CACHE/$generator/oapi-codegen" -generate types,client,skip-prune -package weft openapi.json >weft/client.go
 "$go" vet .
 "$go" build -o write_back .
 
