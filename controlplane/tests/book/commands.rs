@@ -1,5 +1,6 @@
 //! Generates the reference of all commands and flags from the parser of the command line.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use clap::builder::StyledStr;
@@ -12,17 +13,62 @@ const INTRODUCTION: &str = "This page lists every command with its arguments and
     [The command line](command-line.md) explains the syntax, the output and the exit codes.\n\n\
     ## Connection flags\n\nThese flags choose the agent and the token, for each command that talks to an agent.\n";
 
+const SHARED: &str =
+    "\n## Shared flags\n\nA command that lists one of these flags by name alone gives it this meaning.\n";
+
+/// A flag is described only once if it is the same in this many commands.
+const SHARED_BY_MIN: usize = 5;
+
+struct Section {
+    heading: String,
+    rows: Vec<Row>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Row {
+    /// `None` for a positional argument.
+    flag: Option<String>,
+    text: String,
+}
+
 #[test]
 fn the_generated_page_of_commands_is_current() {
     let connection = HttpFlags::augment_args(Command::new("options"));
+    let mut sections = Vec::new();
+    add_subcommands(&mut sections, "weft", &weft::command_tree(), &connection);
+    let shared = shared_flags(&sections);
 
     let mut page = INTRODUCTION.to_owned();
-    add_arguments(&mut page, connection.get_arguments().collect());
-    add_subcommands(&mut page, "weft", &weft::command_tree(), &connection);
+    add_table(&mut page, &Vec::from_iter(&rows(connection.get_arguments().collect())));
+    page.push_str(SHARED);
+    add_table(&mut page, &shared);
+
+    for section in &sections {
+        let (common, own): (Vec<&Row>, Vec<&Row>) = section.rows.iter().partition(|row| shared.contains(row));
+        page.push_str(&section.heading);
+        add_table(&mut page, &own);
+
+        let names = Vec::from_iter(common.iter().filter_map(|row| row.flag.as_deref()));
+        if !names.is_empty() {
+            writeln!(page, "\n[Shared flags](#shared-flags): `{}`.", names.join("`, `")).unwrap();
+        }
+    }
     compare("commands.md", "Commands and flags", &page);
 }
 
-fn add_subcommands(page: &mut String, parent_name: &str, parent: &Command, connection: &Command) {
+/// If a flag has several meanings, only the most frequent one is shared.
+fn shared_flags(sections: &[Section]) -> Vec<&Row> {
+    let mut uses = BTreeMap::<&Row, usize>::new();
+    for row in sections.iter().flat_map(|section| &section.rows).filter(|row| row.flag.is_some()) {
+        *uses.entry(row).or_default() += 1;
+    }
+
+    let frequent = Vec::from_iter(uses.into_iter().filter(|(_, count)| *count >= SHARED_BY_MIN));
+    let by_flag = frequent.chunk_by(|(row, _), (next, _)| row.flag == next.flag);
+    by_flag.map(|meanings| meanings.iter().max_by_key(|(_, count)| *count).unwrap().0).collect()
+}
+
+fn add_subcommands(sections: &mut Vec<Section>, parent_name: &str, parent: &Command, connection: &Command) {
     let mut commands = Vec::from_iter(parent.get_subcommands().filter(|command| !command.is_hide_set()));
     commands.sort_by_key(|command| command.get_name());
 
@@ -30,14 +76,13 @@ fn add_subcommands(page: &mut String, parent_name: &str, parent: &Command, conne
         let name = format!("{parent_name} {}", command.get_name());
         let level = if parent_name == "weft" { "##" } else { "###" };
         let about = sentences(command.get_long_about().or(command.get_about()));
-        write!(page, "\n{level} {name}\n\n{about}\n").unwrap();
 
         let mut arguments = Vec::from_iter(command.get_arguments());
         if connection.get_arguments().all(|flag| has_argument(command, flag)) {
             arguments.retain(|argument| !has_argument(connection, argument));
         }
-        add_arguments(page, arguments);
-        add_subcommands(page, &name, command, connection);
+        sections.push(Section { heading: format!("\n{level} {name}\n\n{about}\n"), rows: rows(arguments) });
+        add_subcommands(sections, &name, command, connection);
     }
 }
 
@@ -45,16 +90,24 @@ fn has_argument(command: &Command, wanted: &Arg) -> bool {
     command.get_arguments().any(|argument| argument.get_id() == wanted.get_id())
 }
 
-fn add_arguments(page: &mut String, mut arguments: Vec<&Arg>) {
+fn rows(mut arguments: Vec<&Arg>) -> Vec<Row> {
     arguments.retain(|argument| !argument.is_hide_set());
-    if arguments.is_empty() {
-        return;
-    }
-
     arguments.sort_by_key(|argument| !argument.is_positional());
-    page.push_str("\n| argument | meaning |\n|---|---|\n");
-    for argument in arguments {
-        writeln!(page, "| `{}` | {} |", syntax(argument).replace('|', "\\|"), meaning(argument)).unwrap();
+
+    let row = |argument: &Arg| {
+        let short = argument.get_short().map(|letter| format!("-{letter}"));
+        Row {
+            flag: argument.get_long().map(|name| format!("--{name}")).or(short),
+            text: format!("| `{}` | {} |\n", syntax(argument).replace('|', "\\|"), meaning(argument)),
+        }
+    };
+    arguments.into_iter().map(row).collect()
+}
+
+fn add_table(page: &mut String, rows: &[&Row]) {
+    if !rows.is_empty() {
+        page.push_str("\n| argument | meaning |\n|---|---|\n");
+        page.extend(rows.iter().map(|row| row.text.as_str()));
     }
 }
 
