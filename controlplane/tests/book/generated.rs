@@ -6,6 +6,7 @@ use serde_json::Value;
 use weft_model::config_entry::KINDS;
 use weft_model::feature::FEATURES;
 use weft_model::settings::{About, Adoption, Release, Row, Scope, TABLE};
+use weft_policy::lint::CODES;
 use weft_testkit::repository;
 
 #[test]
@@ -101,6 +102,21 @@ fn the_table_of_feature_levels_is_current() {
         writeln!(page, "| {} | {} |", features[0].level, names.join("; ")).unwrap();
     }
     compare("feature-levels.md", "Feature levels", &page);
+}
+
+#[test]
+fn the_page_of_lint_codes_is_current() {
+    let mut page = "[`weft lint`](lint.md) reports these findings, each with a suggested fix.\n\n\
+        | code | severity | meaning |\n|---|---|---|\n"
+        .to_owned();
+
+    let mut findings = Vec::from_iter(CODES.iter().map(|(code, meaning)| code.about("", "", table_cell(meaning))));
+    findings.sort();
+    for finding in findings {
+        let severity = format!("{:?}", finding.severity).to_lowercase();
+        writeln!(page, "| `{}` | {severity} | {} |", finding.code, finding.message).unwrap();
+    }
+    compare("lint-codes.md", "Lint codes", &page);
 }
 
 #[test]

@@ -9,8 +9,11 @@
 //! version, `WEFT_RELEASED`. [`markdown`] describes the attributes of code blocks.
 #![allow(clippy::unwrap_used)]
 
+mod agent_metrics;
+mod agent_settings;
 mod chart_values;
 mod commands;
+mod descriptions;
 mod generated;
 mod links;
 mod markdown;

@@ -37,6 +37,7 @@ pub(super) enum Origin {
 type Read = fn(&mut Draft, &Value) -> Result<(), String>;
 
 /// Each configuration key, with the function that sets its value. Dots separate blocks.
+/// `descriptions.table` has the meaning and the default of each.
 const KEYS: &[(&str, Read)] = &[
     ("acl.default_policy", |draft, value| set(&mut draft.acl_default_policy, read::policy(value))),
     ("acl.down_policy", |draft, value| read::into(&mut draft.acl.down_policy, read::down_policy(value))),
@@ -381,8 +382,7 @@ fn add<T>(list: &mut Vec<T>, values: Result<Vec<T>, String>) -> Result<(), Strin
 }
 
 /// The paths of all configuration keys that an agent reads.
-#[cfg(test)]
-pub(super) fn all() -> impl Iterator<Item = &'static str> {
+pub fn all() -> impl Iterator<Item = &'static str> {
     KEYS.iter().map(|(key, _)| *key).chain(DOCUMENTS.iter().map(|(key, _)| *key))
 }
 

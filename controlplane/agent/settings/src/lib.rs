@@ -66,12 +66,14 @@ pub use federation::FederationConfig;
 pub use flags::{FileFormat, FlagValue, Flags};
 pub use http::Http;
 pub use join_token::{JoinToken, JoinTokenError, MachineToken, MalformedToken, check_token_path};
+pub use keys::all as supported_keys;
 pub use log::{KeptFiles, Log, LogFile};
 pub use resolve::NO_DATA_DIR;
 pub use sockaddr::{TemplateError, expand as expand_addresses};
 pub use tls::{TlsSettings, TlsVersion};
 pub use toml::parse as parse_toml;
 pub use unix_sockets::{Owner, Socket};
+pub use unsupported_keys::{KeySupport, all as unsupported_keys};
 
 /// The complete configuration of an agent.
 #[derive(Clone, Debug)]

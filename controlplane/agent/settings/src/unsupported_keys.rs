@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::read;
 
 /// How an unsupported configuration key with a given value is handled.
-pub(super) enum KeySupport {
+pub enum KeySupport {
     Accepted,
     /// The key is accepted, and the agent logs this message.
     Noted(&'static str),
@@ -190,12 +190,22 @@ pub(super) fn keys() -> impl Iterator<Item = &'static str> {
 /// How the unsupported configuration key at `path` is handled; `None`: it is not in the table of these keys.
 pub(super) fn support(path: &str, value: &Value) -> Option<KeySupport> {
     let (_, requests_nothing, action) = ROWS.iter().find(|(key, ..)| *key == path)?;
-    Some(match action {
-        _ if requests_nothing(value) => KeySupport::Accepted,
-        Accept => KeySupport::Accepted,
-        Note(message) => KeySupport::Noted(message),
-        Refusal(reason) => KeySupport::Refused(reason),
-    })
+    Some(if requests_nothing(value) { KeySupport::Accepted } else { action.support() })
+}
+
+/// Each unsupported key, and how it is handled if its value requests the missing feature.
+pub fn all() -> impl Iterator<Item = (&'static str, KeySupport)> {
+    ROWS.iter().map(|(key, _, action)| (*key, action.support()))
+}
+
+impl Action {
+    const fn support(&self) -> KeySupport {
+        match *self {
+            Accept => KeySupport::Accepted,
+            Note(message) => KeySupport::Noted(message),
+            Refusal(reason) => KeySupport::Refused(reason),
+        }
+    }
 }
 
 fn any(_: &Value) -> bool {

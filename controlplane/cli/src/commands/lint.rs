@@ -165,8 +165,7 @@ impl Lint {
 /// The finding for a file that has no valid config entries.
 fn invalid(file: &str, fault: &str) -> Value {
     let message = one_line(fault.trim_start_matches("failed to parse "));
-    let [kind, name, code, fix] = ["file", file, "invalid", "Correct the file"].map(str::to_owned);
-    json!(Finding { severity: Severity::Error.into(), kind, name, code, message, fix })
+    json!(Code::Invalid.about("file", file, message))
 }
 
 /// The finding for an entry that `apply` would refuse; without `object`, for all entries together.

@@ -9,9 +9,6 @@ use super::*;
 
 const TABLE: &str = include_str!("settings.table");
 
-/// The documentation page that must describe every configuration key.
-const BOOK: &str = include_str!("../../../../../docs/book/reference/configuration.md");
-
 struct Row {
     outcome: &'static str,
     setting: &'static str,
@@ -46,7 +43,7 @@ fn each_setting_of_consul_has_the_listed_outcome() {
 }
 
 #[test]
-fn every_key_is_in_the_table_and_the_documentation() {
+fn every_key_is_in_the_table() {
     let mut written = BTreeSet::new();
     for row in rows() {
         let document = weft_model::hcl::parse(row.setting).unwrap();
@@ -55,9 +52,6 @@ fn every_key_is_in_the_table_and_the_documentation() {
     let known: Vec<&str> = keys::all().chain(unsupported_keys::keys()).collect();
     let missing: Vec<_> = known.iter().filter(|key| !written.contains(&key.to_ascii_lowercase())).collect();
     assert!(missing.is_empty(), "not in settings.table: {missing:?}");
-    let is_told = |key: &str| key.rsplit('.').next().is_some_and(|name| BOOK.contains(name));
-    let missing: Vec<_> = known.iter().filter(|key| !key.contains(".circonus_") && !is_told(key)).collect();
-    assert!(missing.is_empty(), "not in docs/book/reference/configuration.md: {missing:?}");
 }
 
 /// Collects the paths of all keys that a document sets.

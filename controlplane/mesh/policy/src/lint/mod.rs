@@ -40,57 +40,95 @@ use weft_state::StateView;
 /// The key in the `Meta` of a config entry or an instance whose value lists the codes to omit, separated by commas.
 pub const IGNORE_META: &str = "weft-lint-ignore";
 
-/// The kinds of mistakes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Code {
-    /// A write of the config entry would be refused.
+/// Declares [`Code`]. The comment of each variant is its description in the manual, and its links start there.
+macro_rules! codes {
+    ($($(#[doc = $line:literal])+ $code:ident,)+) => {
+        /// The kinds of mistakes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Code {
+            $($(#[doc = $line])+ $code,)+
+        }
+
+        /// Each code with its description.
+        pub const CODES: &[(Code, &str)] = &[$((Code::$code, concat!($($line),+)),)+];
+    };
+}
+
+codes! {
+    /// A file does not contain valid config entries.
+    Invalid,
+    /// The servers would refuse the config entry, such as a router for a TCP service.
     Refused,
-    /// A write of the config entries would break an invariant.
+    /// Applying the files would break an [invariant](../invariants.md).
     BrokenInvariant,
+    /// A config entry or an upstream names a service that is not registered.
     UnknownService,
+    /// An upstream or a route leads to a service that has no sidecar.
     NotInMesh,
+    /// A route, split or failover leads to a subset that has no instances.
     EmptySubset,
+    /// An intention's HTTP permission never applies, because an earlier one matches all its requests.
     ShadowedPermission,
+    /// A route never applies, because an earlier one matches all its requests.
     ShadowedRoute,
+    /// A caller's upstream and the called service's sidecar use different protocols.
     ProtocolMismatch,
+    /// Two sidecars on a node listen on the same address and port, or a proxy uses an application's port.
     PortClash,
-    /// Proxies ignore or replace a setting.
+    /// Proxies ignore or replace a setting, and report this in a [notice](xds.md#notices).
     IgnoredSetting,
+    /// A [canary](../canaries.md) was promoted, but the resolver or splitter still names the previous version.
     UnwrittenPromotion,
+    /// An intention allows calls that have not been [observed](remembered-edges.md), although the caller's proxies have
+    /// reported for at least an hour.
     UnusedIntention,
-    /// A security fix has changed the effect of a stored object.
+    /// A [security fix](upgrade-notes.md) has changed the effect of a config entry, service, peering or ACL object.
     ChangedByUpgrade,
+    /// A route, split, redirect or failover sends a caller to a service whose intentions deny that caller.
     RefusedRoute,
+    /// A caller uses a TCP port, but its intention has HTTP permissions or requires a JWT.
     PermissionsOnTcp,
+    /// [Clients without a certificate](intentions.md#calls-without-tls) can reach a service, and so bypass its
+    /// intentions.
     OpenService,
-    /// A source network allows more than its author may expect.
+    /// An intention's [source network](intentions.md#source-networks) opens all ports to everybody, contains mesh
+    /// nodes, or bypasses JWTs, authorization, extensions or rate limits.
     WideNetwork,
-    /// A registration exposes a path, as those of pods do for their probes.
+    /// A registration's `Expose` setting admits clients without a certificate, for example for pod probes.
     ExposedPath,
-    /// Calls to or from another datacenter or a peer have no way.
+    /// Calls between datacenters or cluster peers have no healthy mesh gateway, or the target datacenter is not
+    /// federated.
     Unreachable,
+    /// An intention allows a cluster peer to call a service that is not exported to that peer.
     NotExported,
+    /// An intention or export names a cluster peer that does not exist.
     UnknownPeer,
-    /// Another datacenter has not listed its services.
+    /// Service names were not checked, because another datacenter did not list all its services.
     NotChecked,
-    /// An application sees 127.0.0.1 as the address of every caller.
+    /// In an upgraded cluster, an application [sees 127.0.0.1](caller-address.md) as the address of every caller.
     LocalhostCaller,
-    /// A transparent machine lacks its rules of nftables, or has lacked them.
+    /// A [transparent machine](transparent-machines.md#boot-and-faults) was missing its nftables rules at some point in
+    /// the last 15 minutes.
     MissingRules,
+    /// A service on a transparent machine is not [in the mesh](transparent-machines.md#in-the-mesh).
     MachineFault,
-    /// Callers send HTTP to a port that declares no protocol.
+    /// The built-in proxies have [detected](protocol-detection.md) HTTP on a port that declares no protocol.
     UndeclaredProtocol,
-    /// Transparent proxies get all destinations, because their cluster has the default of an earlier version.
+    /// In an upgraded cluster with 50 services or more, transparent proxies receive [all
+    /// destinations](transparent-proxy.md#destinations-on-demand) instead of those that they call.
     AllDestinations,
-    /// A large mesh has the interval of reports of a small one.
+    /// An upgraded cluster has more than 2,000 proxies, but their [report interval](observability.md#reports) is not
+    /// `auto`.
     FrequentReports,
-    /// A restricting row of the table of settings is off.
+    /// A setting [disables a protection](settings.md#protections), such as certificate revocation.
     ProtectionOff,
-    /// An intention allows every caller although the default policy is deny.
+    /// The default policy is `deny`, but an intention allows all callers, as in a Kubernetes namespace that is [still
+    /// being migrated](../kubernetes-moving-in.md).
     AllowsByDefault,
-    /// The registrations of sidecars admit callers without TLS.
+    /// The pods of a namespace accept callers without a certificate.
     AcceptsPlainText,
-    /// Revocation is on, but certificates from before that are still valid.
+    /// Revocation is enabled, but [certificates issued before that](../defaults.md#end-the-previous-certificates) are
+    /// still valid and cannot be revoked.
     UnrevocableCertificates,
 }
 
@@ -130,6 +168,7 @@ impl Code {
         use Severity::{Error, Info, Warning};
 
         match self {
+            Self::Invalid => ("invalid", Error, "Correct the file"),
             Self::Refused => ("refused", Error, "Change the entry, or add the entries that it depends on"),
             Self::BrokenInvariant => ("broken-invariant", Error, "Change the entries, or write them with --override"),
             Self::UnknownService => ("unknown-service", Warning, "Correct the name, or register the service"),
