@@ -21,7 +21,7 @@ pub(super) const ROUTES: &[Route] = &[
         .statuses(&[404])
         .about("Show a peering with the state of its stream"),
     Route::act(Delete, "/v1/peering/{peer}", PeeringWrite, FullNames, task!(peering::delete))
-        .about("Delete a peering with all that was imported from the peer"),
+        .about("Delete a peering and everything imported from the peer"),
     Route::read("/v1/peerings", PeeringRead, FullNames, peering::list)
         .answers("ClusterPeerings")
         .about("List the peerings with the states of their streams"),

@@ -125,16 +125,16 @@ pub(super) const ROUTES: &[Route] = &[
         .about("Show the CA roots, and the proxies that do not trust a new one yet"),
     Route::act(Post, "/v1/weft/rotation", OperatorWrite, FullNames, task!(rotation::rotate))
         .params(&[
-            param("force", Form::Bool, "Activate the staged root now, although proxies may not trust it."),
+            param("force", Form::Bool, "Activate the staged root now, even if some proxies do not trust it yet."),
             param(
                 "distrust-old",
                 Form::Bool,
-                "Remove the former roots instead, once all leaves are replaced; with `force`, at once.",
+                "Remove the previous roots instead, once all certificates are replaced; with `force`, immediately.",
             ),
         ])
         .answers("Rotation")
         .statuses(&[409])
-        .about("Replace the CA root by a generated one, once all proxies trust that"),
+        .about("Replace the CA root with a generated one, once all proxies trust that"),
     Route::act(Get, "/v1/weft/ca/revocations", AclRead, FullNames, task!(revocation::list))
         .params(&[
             param("wait", Form::Duration, "How long to wait until all proxies refuse the certificates."),
@@ -152,7 +152,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Get, "/v1/weft/ca/certificates", OperatorRead, FullNames, task!(revocation::local))
         .params(&[param("accessor", Form::Text, "List only the services for which this token has got certificates.")])
         .answers("LocalCertificates")
-        .about("List the proxies of this datacenter that ignore revocations, or may need a former root"),
+        .about("List the proxies of this datacenter that ignore revocations, or may need a previous root"),
     Route::act(Post, "/v1/weft/ca/request", OperatorWrite, FullNames, task!(rotation::request))
         .params(&[param("new-key", Form::Bool, "Replace the key of the pending request.")])
         .answers_bytes("application/pkcs10")
@@ -160,7 +160,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route::act(Put, "/v1/weft/ca/chain", OperatorWrite, FullNames, task!(rotation::install))
         .bytes("application/pem-certificate-chain")
         .answers("Rotation")
-        .about("Replace the CA root by the certificate that an outside CA has signed, once all proxies trust that"),
+        .about("Replace the CA root with a certificate signed by an external CA, once all proxies trust that"),
     Route::local_look("/v1/weft/debug/raft", OperatorRead, FullNames, weft::debug_raft)
         .answers("InternalData")
         .statuses(&[403])

@@ -143,7 +143,7 @@ function remove(stored) {
 
 function touched({ Kind, Name }) {
   if (['proxy-defaults', 'cluster-defaults', 'mesh'].includes(Kind) || isWildcard(Name))
-    return html`<p>The change concerns all services.</p>`;
+    return html`<p>The change affects all services.</p>`;
   if (!Kind.startsWith('service-') || typeof Name !== 'string') return nothing;
   const callers =
     endpoints

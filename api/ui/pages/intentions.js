@@ -65,7 +65,7 @@ function matrixView() {
     <div class="toolbar">${filterField('Filter by service')}</div>
     ${
       answer.filtered
-        ? note('degraded', html`<p>The token may not read all intentions. A hidden one can overrule a cell.</p>`)
+        ? note('degraded', html`<p>The token may not read all intentions. A hidden one can override a cell.</p>`)
         : nothing
     }
     ${missingMetrics(edges)}

@@ -87,7 +87,7 @@ const TCP_NOTE =
 /** @param {import('../mesh.js').Service} service */
 function protocolNote(service) {
   const { Detected, Unobserved } = service.metrics ?? {};
-  if (Unobserved) return 'No proxy counts the requests to this service. Declare its protocol, also if it is tcp.';
+  if (Unobserved) return 'No proxy counts the requests to this service. Declare its protocol, even if it is tcp.';
   if (!Detected?.some((protocol) => protocol !== 'tcp')) return TCP_NOTE;
   return `The protocol is ${protocolOf(service)}. Routes, canaries and the metrics of Envoy need it in the service-defaults.`;
 }

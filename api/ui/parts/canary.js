@@ -24,7 +24,7 @@ const MARGIN_MS = 20_000;
 /** @type {[verbs: [string, string], phases: string[], effect: string][]} */
 const ACTIONS = [
   [['Pause', 'Paused'], ['running'], 'The weights stay. A bad version is still rolled back.'],
-  [['Resume', 'Resumed'], ['paused'], 'The step begins again, with its own weights.'],
+  [['Resume', 'Resumed'], ['paused'], 'The step restarts with its own weights.'],
   [['Promote', 'Promoted'], ['running', 'paused'], 'The new version gets all calls, without further steps.'],
   [['Abort', 'Aborted'], ['pending', 'running', 'paused'], 'The old version gets all calls.'],
 ];

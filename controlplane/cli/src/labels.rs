@@ -56,6 +56,11 @@ pub(crate) fn sync_state(name: &str) -> String {
     }
 }
 
+/// The verdict of `weft status` on a mesh without problems.
+pub(crate) fn healthy() -> &'static str {
+    if is_terminal() { "healthy" } else { "well" }
+}
+
 /// A line with the servers that did not answer, if there are any.
 pub(crate) fn unreported(servers: &ServersAsked) -> String {
     if servers.unreported.is_empty() {

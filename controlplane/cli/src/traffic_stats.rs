@@ -15,7 +15,7 @@ pub(crate) struct CallFlags {
     /// Only calls to this service
     #[arg(long, value_name = "SERVICE")]
     pub(crate) to: Option<ServiceArg>,
-    /// Time window that ends now, from 10s to 1h [default: 5m]
+    /// How far back to look, from 10s to 1h [default: 5m]
     #[arg(long, value_name = "DURATION")]
     pub(crate) window: Option<String>,
 }

@@ -19,10 +19,10 @@ use crate::view::FOUND_FAULT;
 /// The flags `--wait` and `--timeout`.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct WaitFlags {
-    /// Wait until all concerned proxies enforce the change; exit code 2 if some do not
+    /// Wait until all affected proxies enforce the change; exit code 2 if some do not
     #[arg(long)]
     pub(crate) wait: bool,
-    /// How long --wait waits at most
+    /// Timeout for --wait
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
     timeout: GoDuration,
 }
@@ -49,7 +49,7 @@ pub(crate) struct WriteFlags {
 pub(crate) struct CutFlags {
     #[command(flatten)]
     write: WriteFlags,
-    /// Then close all open connections and streams to the destination; allowed callers connect again. Implies --wait
+    /// Then close all open connections and streams to the destination; allowed callers reconnect. Implies --wait
     #[arg(long, help_heading = None::<&str>)]
     cut: bool,
 }

@@ -107,7 +107,7 @@ fn add_shown_fields(schemas: &mut Schemas) {
     for (key, field) in fields(&shown) {
         add_field(named(schemas, "IntentionSource"), key, read_only(field.clone()));
     }
-    let alias = json!({"description": "The former name of `Peer`.", "type": "string", "deprecated": true});
+    let alias = json!({"description": "The previous name of `Peer`.", "type": "string", "deprecated": true});
     add_field(named(schemas, "Consumer"), "PeerName", alias);
 
     for (kind, path, keys) in go_types::nullable_lists() {

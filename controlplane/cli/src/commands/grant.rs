@@ -18,7 +18,7 @@ pub(crate) const PATH: &str = "/v1/config/grant";
 
 /// Allow calls for a limited time, and list or revoke such grants
 ///
-/// A grant is an intention with an end. It comes before all other intentions, and removes itself. Without a subcommand,
+/// A grant is an intention that expires. It overrides all other intentions, and removes itself. Without a subcommand,
 /// this is "weft grant create".
 #[derive(Debug, clap::Args)]
 #[command(
@@ -39,16 +39,16 @@ pub(crate) struct Grants {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Allow the calls of a service to another one for a limited time
+    /// Allow one service to call another for a limited time
     #[command(after_help = "\
 Examples:
   weft grant create web payments --for 2h --reason INC-4711
   weft grant create web payments --for 30m --method GET --path-prefix /refunds/")]
     Create(Create),
-    /// List the grants, with their ends and reasons
+    /// List the grants, with their expiry times and reasons
     #[command(after_help = "Examples:\n  weft grant list")]
     List(QueryFlags),
-    /// Delete grants before their end
+    /// Revoke grants before they expire
     #[command(
         alias = "delete",
         after_help = "Examples:\n  weft grant revoke web payments --wait\n  weft grant revoke payments.inc-4711"
@@ -76,7 +76,7 @@ struct Create {
 /// The flags that describe a grant.
 #[derive(Debug, clap::Args)]
 pub(crate) struct GrantFlags {
-    /// Allow the calls only for this time, at most 720h, with a grant that comes before all intentions
+    /// Allow the calls only for this time, at most 720h, with a grant that overrides all intentions
     #[arg(long = "for", value_name = "DURATION", value_parser = GoDuration::parse)]
     pub(crate) duration: Option<GoDuration>,
     /// Reason for the grant, which lists and "weft history" show [default: the note]

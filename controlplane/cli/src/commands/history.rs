@@ -33,7 +33,7 @@ pub(crate) struct History {
     /// List only revisions before this one
     #[arg(long, value_name = "REVISION")]
     before: Option<u64>,
-    /// Largest number of revisions, up to 1000
+    /// Maximum number of revisions, up to 1000
     #[arg(long, value_name = "NUMBER", default_value_t = 20)]
     limit: u32,
     #[command(flatten)]

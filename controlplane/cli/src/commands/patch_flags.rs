@@ -6,7 +6,7 @@ use weft_policy::patch::Patch;
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("edits").args(["set", "insert", "remove"]).required(true).multiple(true)))]
 pub(super) struct PatchFlags {
-    /// Give a field a value, which is JSON or else a text; may be given several times
+    /// Give a field a value, parsed as JSON or else as a string; may be given several times
     #[arg(long, value_name = "POINTER=VALUE", value_parser = assignment)]
     set: Vec<(String, Value)>,
     /// Then insert an element into a list, where the position "-" is the end; may be given several times

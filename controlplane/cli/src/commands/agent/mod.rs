@@ -60,7 +60,7 @@ pub(crate) struct Agent {
     /// Port of the HTTP API; -1 disables it, 0 takes any free port [default: 8500]
     #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
     http_port: Option<i64>,
-    /// Port of the HTTP API over TLS, which needs the block tls in a file; 0 takes any free port [default: disabled]
+    /// Port of the HTTP API over TLS, which needs a tls block in a file; 0 takes any free port [default: disabled]
     #[arg(long, value_name = "PORT", allow_hyphen_values = true)]
     https_port: Option<i64>,
     /// Port of gRPC (xDS); -1 disables it, 0 takes any free port [default: 8502]

@@ -51,7 +51,7 @@ Examples:
   weft apply -f policies/ --out plan.json        # review the plan, then:
   weft apply plan.json")]
 pub(crate) struct Apply {
-    /// Plan that --out has saved; refused if one of its entries has changed since, or if it would do more than it has shown
+    /// Plan saved with --out; refused if one of its entries has changed since, or if it would do more than it showed
     #[arg(value_name = "PLAN", conflicts_with_all = ["file", "MarkFlags", "OfflineFlags", "out"])]
     plan: Option<String>,
     /// File with config entries, or folder of such .hcl, .json, .yaml and .toml files; may be given several times

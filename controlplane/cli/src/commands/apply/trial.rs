@@ -37,7 +37,7 @@ pub(crate) struct TrialFlags {
     /// Apply the budget to each pair of services, instead of all together
     #[arg(long, requires = "trial")]
     per_pair: bool,
-    /// Minimum number of calls that the trial must evaluate [default: 1000; for a namespace of Kubernetes, 0]
+    /// Minimum number of calls that the trial must evaluate [default: 1000; for a Kubernetes namespace, 0]
     #[arg(long, value_name = "NUMBER", requires = "trial")]
     min_requests: Option<u64>,
     /// Accept that the trial evaluates no call in secondary datacenters

@@ -24,7 +24,7 @@ pub(crate) enum Canary {
     /// Keep the weights of the current step; a bad version is still rolled back
     #[command(after_help = "Examples:\n  weft canary pause api --note 'waiting for the review'")]
     Pause(Action),
-    /// Begin the step of a paused canary again, and write its weights
+    /// Continue a paused canary, and restart its current step
     #[command(after_help = "Examples:\n  weft canary resume api --wait")]
     Resume(Action),
     /// Send all calls to the new version now, without further steps

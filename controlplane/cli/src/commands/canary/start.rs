@@ -11,7 +11,7 @@ use crate::changes::NoteFlag;
 
 /// Move the calls of a service to a new version in steps, and roll back if it has errors or is slow
 ///
-/// The servers judge each step, also after this command has ended. With --wait, exit code 0 means that the new version is
+/// The servers judge each step, even after this command has ended. With --wait, exit code 0 means that the new version is
 /// promoted, and 2 that it is rolled back. Exit code 1 means an error, such as a failed check before the first step.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -40,7 +40,7 @@ pub(crate) struct Start {
     /// Weights of the new version in percent [default: 5,20,50,100]
     #[arg(long, value_name = "WEIGHTS", value_delimiter = ',', value_parser = percent)]
     steps: Vec<f64>,
-    /// Shortest time of a step, from when all proxies enforce it [default: 1m]
+    /// Minimum duration of a step, counted from when all proxies enforce it [default: 1m]
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
     interval: Option<GoDuration>,
     /// Roll back if a step has not passed in this time [default: 10m, or twice the interval]
@@ -49,7 +49,7 @@ pub(crate) struct Start {
     /// Requests that the new version needs in each step [default: 100]
     #[arg(long, value_name = "COUNT")]
     min_requests: Option<u64>,
-    /// Highest percentage of errors
+    /// Maximum error rate in percent
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     max_error_rate: Option<f64>,
     /// Percentage points of errors above the old version [default without --max-error-rate: 1]
@@ -58,13 +58,13 @@ pub(crate) struct Start {
     /// Percentage points of responses with 4xx above the old version [default: 10]
     #[arg(long, value_name = "POINTS", value_parser = percent)]
     max_client_error_increase: Option<f64>,
-    /// Highest latency at the percentile
+    /// Maximum latency at the percentile
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
     max_latency: Option<GoDuration>,
-    /// Highest latency as a multiple of the old version's [default without --max-latency: 2]
+    /// Maximum latency as a multiple of the old version's [default without --max-latency: 2]
     #[arg(long, value_name = "FACTOR", value_parser = number)]
     max_latency_ratio: Option<f64>,
-    /// Percentile of the latency [default: 95]
+    /// Latency percentile [default: 95]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     percentile: Option<f64>,
     /// Show the progress until the canary has ended

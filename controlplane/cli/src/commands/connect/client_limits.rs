@@ -11,25 +11,25 @@ use weft_proxy_lite::ClientLimits;
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(next_help_heading = "Limits for the clients of a gateway")]
 pub(super) struct LimitFlags {
-    /// Most open connections of all clients together; 0 is no limit [default: 30000]
+    /// Maximum open connections from all clients together; 0 is no limit [default: 30000]
     #[arg(long, value_name = "NUMBER")]
     max_connections: Option<usize>,
-    /// Most open connections of one client address; 0 is no limit [default: 4096 at API and ingress gateways]
+    /// Maximum open connections from one client address; 0 is no limit [default: 4096 at API and ingress gateways]
     #[arg(long, value_name = "NUMBER")]
     max_connections_per_address: Option<usize>,
-    /// Most TLS handshakes of one client address in a second; 0 is no limit [default: 500 at API and ingress gateways]
+    /// Maximum TLS handshakes per second from one client address; 0 is no limit [default: 500 at API and ingress gateways]
     #[arg(long, value_name = "NUMBER")]
     max_handshake_rate: Option<u32>,
-    /// Time for the PROXY header and the TLS handshake [default: 10s]
+    /// Timeout for the PROXY header and the TLS handshake [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     handshake_timeout: Option<Duration>,
-    /// Time for the headers of a request, and the longest pause in its body [default: 30s]
+    /// Timeout for the headers of a request, and for a pause in its body [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = timeout)]
     header_timeout: Option<Duration>,
-    /// Fewest bytes per second in the body of a request; 0 is no limit [default: 100]
+    /// Minimum bytes per second in the body of a request; 0 is no limit [default: 100]
     #[arg(long, value_name = "BYTES")]
     min_body_rate: Option<u32>,
-    /// Most memory for the connections of all clients together; 0 is no limit [default: 1024, and at most half of
+    /// Maximum memory for the connections of all clients together; 0 is no limit [default: 1024, and at most half of
     /// the container's or unit's limit]
     #[arg(long, value_name = "MIB")]
     max_client_memory: Option<usize>,

@@ -63,7 +63,7 @@ pub(crate) struct Envoy {
     /// Ignore the config entry proxy-defaults
     #[arg(long)]
     no_central_config: bool,
-    /// How long running calls may go on after SIGTERM; with 0s, Envoy ends at once
+    /// How long running calls may continue after SIGTERM; with 0s, Envoy exits immediately
     #[arg(long, value_name = "DURATION", default_value = "15s", value_parser = GoDuration::parse)]
     shutdown_grace_period: GoDuration,
 

@@ -19,7 +19,7 @@ use super::sidecar::{ResolvedProxy, SidecarFlags};
 ///
 /// Writes gRPC's bootstrap file, renews the certificate files, and passes the configuration on to the program. The
 /// program takes the place of the service's registered sidecar: it listens on the sidecar's port, and dials the sidecar's
-/// upstreams as xds:///NAME. No call passes this command.
+/// upstreams as xds:///NAME. Calls do not pass through this command.
 #[derive(Debug, clap::Args)]
 #[command(
     mut_arg("sidecar_for", |flag| {

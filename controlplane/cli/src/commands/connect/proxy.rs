@@ -57,14 +57,14 @@ pub(crate) struct Proxy {
     /// Run a supervised process for each sidecar, while it is registered with the agent
     #[arg(long, conflicts_with_all = ["state_dir", "sidecar_for", "proxy_id", "GatewayFlags", "LimitFlags"])]
     all: bool,
-    /// Run the proxy in a child process, and restart it when it ends; SIGUSR2 upgrades both processes to the installed
+    /// Run the proxy in a child process, and restart it when it exits; SIGUSR2 upgrades both processes to the installed
     /// binary without refusing connections
     #[arg(long)]
     supervise: bool,
     /// Take over from the process that uses the same state directory, without refusing connections
     #[arg(long)]
     hot_restart: bool,
-    /// Longest time for which the proxy keeps its connections after another process has taken over
+    /// How long the proxy keeps its connections after another process has taken over
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = weft_model::GoDuration::parse)]
     drain_time: weft_model::GoDuration,
     /// Address of the admin interface; /help lists its pages, such as /ready, /stats and /logging
@@ -74,7 +74,7 @@ pub(crate) struct Proxy {
     /// Number of threads that serve connections [default: one for each core]
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<NonZero<usize>>,
-    /// Most memory by which all receive buffers and HTTP/2 windows may grow; 0 is no limit [default: a quarter of
+    /// Maximum memory by which all receive buffers and HTTP/2 windows may grow; 0 is no limit [default: a quarter of
     /// the container's or unit's limit]
     #[arg(long, value_name = "MIB")]
     max_socket_memory: Option<usize>,

@@ -28,18 +28,18 @@ pub(crate) struct RevokeFlags {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RevocationWait {
-    /// Wait until every proxy refuses the certificates; exit code 2 means that this is not known of some
+    /// Wait until every proxy refuses the certificates; exit code 2 means that some have not confirmed it
     #[arg(long)]
     wait: bool,
-    /// End running HTTP requests and streams at Envoy, also those of other callers [default: true, except for a plain deletion]
+    /// End running HTTP requests and streams at Envoy, including those of other callers [default: true, except for a plain deletion]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     close_streams: Option<bool>,
-    /// Longest time of --wait
+    /// Timeout for --wait
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = GoDuration::parse)]
     timeout: GoDuration,
 }
 
-/// Revoke the certificates that a token has got, also a deleted one
+/// Revoke the certificates issued to a compromised token, even if it has been deleted
 ///
 /// "weft machine remove" and "weft acl token delete" do this too. The token gets no further certificate.
 #[derive(Debug, clap::Args)]

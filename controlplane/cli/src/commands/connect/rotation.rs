@@ -16,7 +16,7 @@ const ROTATION: &str = "/v1/weft/rotation";
 /// How long --distrust-old waits for proxies and peers to remove the former roots.
 const REMOVAL_MAX: std::time::Duration = std::time::Duration::from_secs(30);
 
-/// Replace the CA root by a generated one, which Vault signs if it is the provider
+/// Replace the CA root with a generated one, which Vault signs if it is the provider
 ///
 /// The new root signs when all proxies trust it. Exit code 2 means that some do not yet; the servers continue without this
 /// command.
@@ -27,17 +27,17 @@ Examples:
   weft connect ca rotate --force --dry-run
   weft connect ca rotate --force     # do not wait for the proxies that \"weft connect ca rotation\" names")]
 pub(crate) struct Rotate {
-    /// Activate the staged root now, although proxies may not trust it
+    /// Activate the staged root now, even if some proxies do not trust it yet
     #[arg(long)]
     force: bool,
     /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may
     #[arg(long, requires = "force")]
     dry_run: bool,
-    /// Then wait until all leaves are replaced, and stop trusting the former roots, which closes all older connections.
+    /// Then wait until all certificates are replaced, and stop trusting the previous roots, which closes all older connections.
     /// With --force, do not wait
     #[arg(long, conflicts_with = "dry_run")]
     distrust_old: bool,
-    /// Longest wait of --distrust-old
+    /// Timeout for --distrust-old
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = weft_model::GoDuration::parse)]
     timeout: weft_model::GoDuration,
     /// Reason for the change, which "weft history" shows
@@ -59,7 +59,7 @@ pub(crate) struct Rotation {
     http: HttpFlags,
 }
 
-/// Print a certificate request (CSR) for an outside CA to sign
+/// Print a certificate request (CSR) for an external CA to sign
 ///
 /// The private key stays on the servers. All requests have the same key until a certificate is installed.
 #[derive(Debug, clap::Args)]
@@ -72,7 +72,7 @@ pub(crate) struct Request {
     http: HttpFlags,
 }
 
-/// Replace the CA root by the certificate that an outside CA has signed
+/// Replace the CA root with a certificate signed by an external CA
 ///
 /// The certificate signs when all proxies trust it. Exit code 2 means that some do not yet; the servers continue without
 /// this command.
@@ -81,7 +81,7 @@ pub(crate) struct Request {
     after_help = "Examples:\n  weft connect ca install chain.pem\n  cat weft.crt company-root.crt | weft connect ca install -"
 )]
 pub(crate) struct Install {
-    /// PEM file with the signed certificate, the intermediates and the root of the outside CA; "-" is standard input
+    /// PEM file with the signed certificate, the intermediates and the root of the external CA; "-" is standard input
     #[arg(value_name = "FILE")]
     file: String,
     /// Reason for the change, which "weft history" shows

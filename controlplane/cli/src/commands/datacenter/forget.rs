@@ -15,7 +15,7 @@ pub(crate) struct Forget {
     /// Name of the datacenter
     #[arg(value_name = "NAME")]
     name: String,
-    /// Remove the primary although it answers. This datacenter may need a new join token afterwards
+    /// Remove the primary even if it is reachable. This datacenter may need a new join token afterwards
     #[arg(long)]
     force: bool,
     /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may

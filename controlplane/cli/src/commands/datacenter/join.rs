@@ -16,7 +16,7 @@ use super::import::{self, Import};
 use crate::output::{self, printable};
 use crate::{changes, impact};
 
-/// Make a datacenter that has data of its own a secondary of its primary_datacenter
+/// Turn a datacenter that already has data into a secondary of its primary_datacenter
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -39,7 +39,7 @@ pub(crate) struct Join {
     /// ACL token of the primary for --import [default: that of --token]
     #[arg(long, value_name = "TOKEN", requires = "import")]
     import_token: Option<String>,
-    /// Join although data of this datacenter is replaced; `weft datacenter set-aside` shows it afterwards
+    /// Join even if this datacenter's data is replaced; `weft datacenter set-aside` shows it afterwards
     #[arg(long, group = "choice")]
     discard: bool,
     #[command(flatten)]

@@ -19,7 +19,7 @@ pub(super) const OVERVIEW: &str = "/v1/weft/datacenters";
 /// Manage the federation of datacenters
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Datacenter {
-    /// List the datacenters with their roles, and what fails between them
+    /// List the datacenters with their roles, and any problems between them
     #[command(after_help = "Examples:\n  weft datacenter list\n  weft datacenter list --datacenter dc2 --format json")]
     List(QueryFlags),
     Token(token::Token),

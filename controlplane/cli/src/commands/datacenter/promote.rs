@@ -23,7 +23,7 @@ pub(crate) struct Promote {
     /// Name of the datacenter. With the primary's name, a promotion that has not finished is cancelled
     #[arg(value_name = "NAME")]
     name: String,
-    /// Do not ask the primary. Its changes that were not copied yet are missing afterwards
+    /// Promote without contacting the primary, and lose the changes that were not replicated yet
     #[arg(long)]
     force: bool,
     /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may

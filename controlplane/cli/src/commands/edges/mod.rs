@@ -46,7 +46,7 @@ pub(crate) struct Edges {
     /// List the addresses that have reached permissive services without a proxy; the default window is 1h
     #[arg(long, conflicts_with_all = ["unused", "refused", "from"])]
     plain: bool,
-    /// List the hosts outside the mesh that transparent proxies have called or refused; the default window is 1h
+    /// List egress: the hosts outside the mesh that transparent proxies have called or refused; the default window is 1h
     #[arg(long, conflicts_with_all = ["unused", "refused", "plain", "to"])]
     outside: bool,
     /// List the edges of the last months with their first and last call; also with --plain, --outside and a window such as 30d

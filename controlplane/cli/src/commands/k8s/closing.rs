@@ -25,7 +25,7 @@ const TRIAL: Duration = Duration::from_secs(70);
 /// How long the controller may take to write a change.
 const WRITE_MAX: Duration = Duration::from_secs(30);
 
-/// Let the pods of a namespace refuse callers without a proxy, if a trial sees none
+/// Require mutual TLS in a namespace, unless a trial finds callers without a proxy
 ///
 /// The trial takes 70s by default. The command then gives the namespace the annotation weft.internal/mutual-tls=strict. Exit
 /// code 2 means that the trial has not passed.
@@ -39,7 +39,7 @@ pub(crate) struct RequireMtls {
     flags: Flags,
 }
 
-/// Write intentions for the observed calls to a namespace, and deny all others, if a trial sees none of these
+/// Write intentions for the observed calls to a namespace, and deny all others, unless a trial finds any
 ///
 /// The trial takes 70s by default. The command then writes ServiceIntentions, and gives the namespace the annotation
 /// weft.internal/default-policy=deny. Exit code 2 means that the trial has not passed.
@@ -55,7 +55,7 @@ pub(crate) struct DefaultDeny {
 
 #[derive(Debug, clap::Args)]
 struct Flags {
-    /// Namespace of Kubernetes
+    /// Kubernetes namespace
     #[arg(value_name = "NAMESPACE")]
     name: String,
     /// Run the trial, and change nothing

@@ -59,7 +59,7 @@ struct ProxyFlags {
     /// Directory with the node's control groups
     #[arg(long, value_name = "DIR", default_value = "/host/cgroup")]
     cgroup_dir: PathBuf,
-    /// Processor time of one pod's proxy, in thousandths of a core
+    /// CPU limit of one pod's proxy, in thousandths of a core
     #[arg(long, value_name = "NUMBER", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(10..))]
     proxy_millicores: u32,
     /// Memory of one pod's proxy, in MiB

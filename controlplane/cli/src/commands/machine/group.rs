@@ -17,10 +17,10 @@ pub(super) struct GroupFlags {
     /// Group, such as an autoscaling group, whose machines all use the token; their node names begin with NAME-
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// Most machines that the group may have at a time [default: 100]
+    /// Maximum number of machines that the group may have at a time [default: 100]
     #[arg(long, value_name = "COUNT")]
     max_machines: Option<usize>,
-    /// Remove a machine of the group when it leaves, or stays away for this long [default: 10m]
+    /// Remove a machine of the group when it leaves, or is unreachable for this long [default: 10m]
     #[arg(long, value_name = "DURATION", num_args = 0..=1, require_equals = true, default_missing_value = "10m")]
     ephemeral: Option<String>,
     /// Auth method that verifies a JWT of each machine, so that the token has no secret

@@ -71,7 +71,7 @@ struct ServiceFlags {
     gateway: Vec<(String, String)>,
 }
 
-/// Let a joined machine or a group run further services, without a new join or a restart
+/// Let a joined machine or a group run more services, without rejoining or restarting
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

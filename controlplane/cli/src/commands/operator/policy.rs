@@ -22,7 +22,7 @@ pub(crate) enum Policy {
     /// Print the default intention policy: allow or deny
     #[command(after_help = "Examples:\n  weft operator policy get-default")]
     GetDefault(HttpFlags),
-    /// Change the default intention policy of the cluster, for all sidecars at once
+    /// Change the default intention policy of the cluster, for all sidecars
     #[command(after_help = "\
 Examples:
   weft operator policy set-default deny      # only intentions allow connections
@@ -41,7 +41,7 @@ Examples:
         #[command(flatten)]
         write: WriteFlags,
     },
-    /// Allow or deny the connections of transparent proxies to the hosts outside the mesh that no destination has
+    /// Allow or deny egress from transparent proxies to external hosts that no destination covers
     #[command(after_help = "\
 Examples:
   weft operator policy set-outside deny --trial 10m --wait
@@ -50,7 +50,7 @@ Examples:
         /// Action for these connections
         #[arg(value_name = "POLICY", value_parser = ["allow", "deny"])]
         policy: String,
-        /// Change only the service-defaults of this service, which cannot undo a deny of the mesh
+        /// Change only the service-defaults of this service, which cannot override a mesh-wide deny rule
         #[arg(long, value_name = "SERVICE")]
         service: Option<ServiceArg>,
         #[command(flatten)]

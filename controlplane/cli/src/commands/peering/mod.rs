@@ -60,7 +60,7 @@ pub(crate) enum Peering {
     /// List the peerings with their states
     #[command(after_help = "Examples:\n  weft peering list\n  weft peering list --format json")]
     List(QueryFlags),
-    /// Delete a peering with all that was imported from the peer
+    /// Delete a peering and everything imported from the peer
     #[command(after_help = "Examples:\n  weft peering delete --name west --dry-run\n  weft peering delete --name west")]
     Delete {
         /// List the calls that would stop, and change nothing; exit code 2 means that some would, or may

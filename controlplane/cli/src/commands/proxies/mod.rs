@@ -48,7 +48,7 @@ pub(crate) struct Proxies {
     /// Wait until all registered proxies enforce the change with this index; 0 is the newest change
     #[arg(long, value_name = "INDEX", conflicts_with = "watch")]
     wait: Option<u64>,
-    /// How long --wait waits at most
+    /// Timeout for --wait
     #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = GoDuration::parse)]
     timeout: GoDuration,
     /// Like --all, but list only the proxies of this service

@@ -45,7 +45,7 @@ pub(crate) struct Agent {
     /// --interval 0, once]
     #[arg(long, value_name = "NAME", value_parser = jobs::parse_name)]
     job: Option<String>,
-    /// Age from which the last backup is overdue; 0 is never [default: two intervals, the command's timeout and 5m;
+    /// Age at which the last backup is overdue; 0 is never [default: two intervals, the command's timeout and 5m;
     /// with --interval 0, never]
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
     max_age: Option<GoDuration>,

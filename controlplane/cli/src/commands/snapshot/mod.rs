@@ -33,7 +33,7 @@ pub(crate) enum Snapshot {
         #[command(flatten)]
         http: HttpFlags,
     },
-    /// Verify a snapshot file and print its metadata, and for a snapshot of Consul what a restore takes
+    /// Verify a snapshot file and print its metadata, and for a Consul snapshot what a restore imports
     #[command(after_help = "Examples:\n  weft snapshot inspect backup.snap")]
     Inspect {
         /// Snapshot file to verify
@@ -54,7 +54,7 @@ pub(crate) enum Snapshot {
         dir: PathBuf,
     },
     Restore(restore::Restore),
-    /// Save the state of a cluster to a snapshot file
+    /// Back up the state of a cluster to a snapshot file
     #[command(after_help = "\
 Examples:
   weft snapshot save backup.snap

@@ -16,7 +16,7 @@ use crate::output;
 /// The timeout of a snapshot's restore request: a large state takes long to pass through the Raft log.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Restore a snapshot of weft or Consul, which replaces the state of the cluster
+/// Restore a weft or Consul snapshot (backup), which replaces the state of the cluster
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -32,7 +32,7 @@ pub(crate) struct Restore {
     /// Leave out the snapshot's other datacenters and peerings, for a copy of a cluster that still runs
     #[arg(long)]
     isolated: bool,
-    /// Restore a snapshot of Consul without the records that weft cannot take
+    /// Restore a Consul snapshot without the records that weft cannot import
     #[arg(long)]
     accept_loss: bool,
     /// Set Consul's default intention policy, which a snapshot of Consul does not contain

@@ -22,7 +22,7 @@ use parts::{Part, State};
 
 /// Show whether the mesh is healthy, and what to run next
 ///
-/// The command judges servers, agents, services, proxies, config entries, other datacenters, backups and limits, as far as
+/// The command checks servers, agents, services, proxies, config entries, other datacenters, backups and limits, as far as
 /// the token may read them. Calls count for one minute.
 /// Exit code 0 means that nothing is wrong, 2 that something is or is not known, 1 an error.
 #[derive(Debug, clap::Args)]
@@ -206,7 +206,7 @@ fn view(report: Report, context: Option<&str>) -> View {
     } else if parts.iter().any(|part| part.state == State::Note) {
         format!("No part of the mesh fails{scope}. To look into the notes (!):")
     } else {
-        format!("The mesh is well{scope}. Next:")
+        format!("The mesh is {}{scope}. Next:", crate::labels::healthy())
     };
 
     let next = match next_commands(&parts).as_slice() {

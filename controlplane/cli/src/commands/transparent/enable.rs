@@ -48,12 +48,12 @@ Examples:
   weft transparent enable --owner mail=opensmtpd.service --owner worker=www-data
   weft transparent enable --owner cache=/run/netns/cache")]
 pub(crate) struct Enable {
-    /// Take over the services and owners that `weft transparent plan` proposes
+    /// Use the services and owners that `weft transparent plan` proposes
     #[arg(long)]
     plan: bool,
     #[command(flatten)]
     pub(super) selection: Selection,
-    /// Processes that have the identity of a service: users separated by commas, a unit or slice of systemd, or the file of a
+    /// Processes that have the identity of a service: users separated by commas, a systemd unit or slice, or the file of a
     /// network namespace; may be given several times [default: the user that listens on the service's port]
     #[arg(long, value_name = "SERVICE=OWNER", value_parser = parse_owner)]
     pub(super) owner: Vec<(String, Owner)>,

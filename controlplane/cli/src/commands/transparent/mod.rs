@@ -1,4 +1,4 @@
-//! `weft transparent`: moves all services of a machine into the mesh, without a change of their programs.
+//! `weft transparent`: moves all services of a machine into the mesh, without changing their programs.
 
 mod check;
 mod containers;
@@ -37,7 +37,7 @@ const TOKEN_ADVICE: &str = "With ACLs, the unit needs a token with service:write
 /// How long the proxies of other machines take to learn of a change, and this machine to remove its rules.
 const SETTLING_TIME: Duration = Duration::from_secs(2);
 
-/// Move the services of this machine into the mesh, without a change of their programs
+/// Move the services of this machine into the mesh, without changing their programs
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Transparent {
     Plan(plan::Plan),
@@ -68,7 +68,7 @@ pub(crate) struct Run {
     /// Directory for the state of the proxies, which belongs to their user
     #[arg(long, value_name = "DIR", default_value = PROXY_STATE_DIR)]
     proxy_state_dir: PathBuf,
-    /// Further flags of each proxy
+    /// Additional flags for each proxy
     #[arg(last = true, value_name = "FLAGS")]
     proxy_flags: Vec<OsString>,
 }

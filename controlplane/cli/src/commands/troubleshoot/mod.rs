@@ -54,7 +54,7 @@ pub(crate) struct Troubleshoot {
     to: Option<ServiceArg>,
     #[command(flatten)]
     call: CallFlags,
-    /// How long to wait at most for the next reports of the proxies [default: 12s, more in a large mesh]
+    /// How long to wait for the next reports of the proxies [default: 12s, more in a large mesh]
     #[arg(long, value_name = "DURATION", value_parser = GoDuration::parse)]
     timeout: Option<GoDuration>,
     #[command(flatten)]

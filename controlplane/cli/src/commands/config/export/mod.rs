@@ -59,7 +59,7 @@ pub(crate) struct Export {
     /// Also export this; may be given several times
     #[arg(long, value_enum, value_name = "WHAT")]
     include: Vec<Extra>,
-    /// Export the entries that the token may read, although ACLs hide others
+    /// Export the entries that the token may read, even if ACLs hide others
     #[arg(long)]
     partial: bool,
     /// Update an earlier export: overwrite its files, and remove those of deleted entries

@@ -22,8 +22,8 @@ const DEFAULT_AGENT_DNS_PORT: u16 = 8600;
 
 /// Redirect the TCP connections of applications to their transparent proxy
 ///
-/// The command writes rules of nftables for this machine, or for a network namespace. It needs root and the program nft.
-/// Run the proxy as a user of its own, whose connections are not redirected.
+/// The command writes nftables rules for this machine, or for a network namespace. It needs root and the program nft.
+/// Run the proxy as a dedicated user, whose connections are not redirected.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -53,7 +53,7 @@ pub(crate) struct Suggest {
     /// Syntax of the entries
     #[arg(long, value_enum, default_value_t, value_name = "FORMAT")]
     format: Syntax,
-    /// Time window that ends now, such as 10m or 30d [default: all remembered calls]
+    /// How far back to look, such as 10m or 30d [default: all remembered calls]
     #[arg(long, value_name = "DURATION")]
     window: Option<String>,
     /// Only calls from this service
@@ -65,7 +65,7 @@ pub(crate) struct Suggest {
     /// Also allow the calls that the default policy refuses now
     #[arg(long)]
     refused: bool,
-    /// Suggest destinations and intentions for the connections to hosts outside the mesh instead
+    /// Suggest destinations and intentions for egress (connections to hosts outside the mesh) instead
     #[arg(long, conflicts_with = "to")]
     outside: bool,
     /// Suggest source networks for the remembered callers without TLS instead

@@ -27,7 +27,7 @@ pub(crate) struct Recover {
     /// Server to keep, by node name or ID, with its new address; may be given several times
     #[arg(long, value_name = "SERVER[=HOST:PORT]")]
     peer: Vec<String>,
-    /// Continue with this server alone although its log lacks an entry, and lose the write of that entry
+    /// Continue with this server alone even though its log lacks an entry, and lose the write of that entry
     #[arg(long, conflicts_with = "peer")]
     skip_missing_entry: bool,
     /// Print the members without changing them
