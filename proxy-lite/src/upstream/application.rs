@@ -39,7 +39,7 @@ impl Client {
 /// `application`, or on both.
 pub(crate) async fn connect(source: Source, application: SocketAddr, client: Option<Client>) -> io::Result<TcpStream> {
     let Client { ends: (remote, local), has_identity, port, .. } = match client {
-        Some(client) if source == Source::Caller => client,
+        Some(client) if matches!(source, Source::Caller | Source::ProxyToCalled) => client,
         _ => return from_proxy(application).await,
     };
     let caller = remote.ip().to_canonical();
@@ -54,7 +54,7 @@ pub(crate) async fn connect(source: Source, application: SocketAddr, client: Opt
     // Connect to the caller's address: firewall rules swap source and destination, so the application sees the caller.
     // Without the rules, this would reach the caller's machine, so they are checked before and after.
     let can_swap = !caller.is_loopback() && !host_ip.is_loopback() && caller.is_ipv4() == host_ip.is_ipv4();
-    if can_swap && has_swap_rules() {
+    if source == Source::Caller && can_swap && has_swap_rules() {
         match exchanged(host_ip, (caller, port.unwrap_or(application.port())).into()).await {
             // The swap rules drop datagrams to `PROBE`, so they are still installed.
             Ok(stream) if is_dropped(PROBE) => return Ok(stream),

@@ -25,6 +25,9 @@ pub const PROBE: SocketAddrV4 = SocketAddrV4::new(OF_PROXY, 9);
 /// The key in the metadata of a cluster that tells the built-in proxy to connect from [`OF_PROXY`].
 pub const PROXY_METADATA: &str = "weft.from_proxy_address";
 
+/// Beside [`PROXY_METADATA`]: if nothing listens on loopback, the proxy tries the address that its client has called.
+pub const CALLED_ADDRESS_METADATA: &str = "weft.try_called_address";
+
 /// The key in the metadata of a cluster that tells the built-in proxy to try the caller's address first.
 pub const CALLER_METADATA: &str = "weft.from_caller_address";
 

@@ -161,7 +161,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_caller_gets_the_status_that_the_kubelet_would_see_and_nothing_else() {
-        let port = application().await;
+        let port = application("127.0.0.1").await;
         let probe = |path: &str| Probe { port, path: path.to_owned(), ..Probe::default() };
         let hook = |probe| Probe { hook_path: Some("/random".to_owned()), ..probe };
         let closed = || Probe { port: 0, ..probe("/") };
@@ -191,8 +191,15 @@ mod tests {
         }
     }
 
-    async fn application() -> u16 {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    #[tokio::test]
+    async fn the_application_may_listen_on_the_address_of_its_pod() {
+        let probe = Probe { port: application("127.0.0.2").await, path: "/to?/ok".to_owned(), ..Probe::default() };
+        assert_eq!(request::run(&probe, [127, 0, 0, 2].into(), None).await, Ok(StatusCode::OK));
+        assert!(request::run(&probe, [127, 0, 0, 3].into(), None).await.is_err());
+    }
+
+    async fn application(address: &str) -> u16 {
+        let listener = TcpListener::bind((address, 0)).await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let answer = |request: Request<Incoming>| async move {
             let status = match request.uri().path() {

@@ -1,9 +1,12 @@
 //! Calls the application as the kubelet would.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Limited};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
@@ -13,6 +16,9 @@ use crate::http::Http;
 /// The kubelet's limits.
 const REQUESTS_MAX: usize = 10;
 const BODY_BYTES_MAX: usize = 10 << 10;
+
+/// The ports that have last answered at the pod's address. It is tried first then, because each refusal is logged.
+static AT_POD_ADDRESS: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
 
 pub(super) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -55,7 +61,7 @@ async fn follow(probe: &Probe, url: String, user_agent: Option<&HeaderValue>) ->
     Err("too many redirects".into())
 }
 
-/// Sends one request to the URL's port on the loopback address, with the headers that the kubelet would send.
+/// Sends one request to the URL's port, on the loopback address or on the pod's, whichever the application listens on.
 /// The response has no body if that is longer than `limit`, or may be incomplete.
 pub(super) async fn get(
     probe: &Probe,
@@ -64,7 +70,41 @@ pub(super) async fn get(
     limit: usize,
 ) -> Result<Response<Option<bytes::Bytes>>, Failure> {
     let port = url.port_or_known_default().unwrap_or_default();
-    let mut config = kube::Config::new(format!("{}://127.0.0.1:{port}", url.scheme()).parse()?);
+    let mut hosts = ["127.0.0.1", url.host_str().unwrap_or_default()];
+    let was_at_pod_address = AT_POD_ADDRESS.lock().contains(&port);
+    if was_at_pod_address {
+        hosts.reverse();
+    }
+
+    // After any other failure, the application may have run a hook already.
+    match get_at(hosts[0], probe, url, user_agent, limit).await {
+        Err(error) if is_refused(&*error) => {}
+        outcome => return outcome,
+    }
+    let response = get_at(hosts[1], probe, url, user_agent, limit).await?;
+    if was_at_pod_address {
+        AT_POD_ADDRESS.lock().remove(&port);
+    } else {
+        AT_POD_ADDRESS.lock().insert(port);
+    }
+    Ok(response)
+}
+
+fn is_refused(error: &(dyn std::error::Error + 'static)) -> bool {
+    error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+        || error.source().is_some_and(is_refused)
+}
+
+/// Sends the request to one address, with the headers that the kubelet would send.
+async fn get_at(
+    host: &str,
+    probe: &Probe,
+    url: &Url,
+    user_agent: Option<&HeaderValue>,
+    limit: usize,
+) -> Result<Response<Option<bytes::Bytes>>, Failure> {
+    let port = url.port_or_known_default().unwrap_or_default();
+    let mut config = kube::Config::new(format!("{}://{host}:{port}", url.scheme()).parse()?);
     // The kubelet verifies no certificate either.
     config.accept_invalid_certs = true;
     config.root_cert = Some(Vec::new());

@@ -1,6 +1,6 @@
 //! How the application of a sidecar learns the address of its caller.
 
-use weft_names::caller_address::{CALLER_METADATA, PROXY_METADATA};
+use weft_names::caller_address::{CALLED_ADDRESS_METADATA, CALLER_METADATA, PROXY_METADATA};
 use weft_proto::envoy::cluster::Cluster as Wire;
 use weft_proto::envoy::core::proxy_protocol_config::Version;
 use weft_proto::envoy::core::{TransportSocket, transport_socket};
@@ -17,6 +17,8 @@ pub(crate) enum Source {
     Any,
     /// [`weft_names::caller_address::OF_PROXY`].
     Proxy,
+    /// Like [`Self::Proxy`], and the application may also listen on the address that the client has called.
+    ProxyToCalled,
     /// The address of the client if the rules for that exist, else [`Self::Proxy`].
     Caller,
 }
@@ -24,7 +26,7 @@ pub(crate) enum Source {
 impl Source {
     pub(super) fn read(wire: &Wire) -> Self {
         let has = |key| wire.metadata.as_ref().is_some_and(|metadata| metadata.filter_metadata.contains_key(key));
-        [(CALLER_METADATA, Self::Caller), (PROXY_METADATA, Self::Proxy)]
+        [(CALLER_METADATA, Self::Caller), (CALLED_ADDRESS_METADATA, Self::ProxyToCalled), (PROXY_METADATA, Self::Proxy)]
             .into_iter()
             .find(|(key, _)| has(*key))
             .map_or(Self::Any, |(_, source)| source)

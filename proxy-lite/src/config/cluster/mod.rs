@@ -151,9 +151,9 @@ impl Cluster {
         Ok(Self { protocol: Protocol::Http1, ..Self::read(&empty)? })
     }
 
-    /// Whether a connection tells the address of a client, so that it cannot serve others.
+    /// Whether a connection depends on the addresses of a client, so that it cannot serve others.
     pub(crate) const fn shows_clients(&self) -> bool {
-        matches!(self.source, Source::Caller) || self.proxy_header.is_some()
+        matches!(self.source, Source::Caller | Source::ProxyToCalled) || self.proxy_header.is_some()
     }
 
     /// The endpoints that are a part of the cluster itself.

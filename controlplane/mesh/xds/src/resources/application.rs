@@ -5,7 +5,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use weft_mesh::address::Local;
 use weft_mesh::names;
 use weft_mesh::plan::{ExposedPath, ExposedPort, ListenerForm, LocalApp, ProxyProtocol, Source};
-use weft_names::caller_address::{CALLER_METADATA, HOP_LIMIT, OF_PROXY, PROXY_METADATA, REPLY_HOP_LIMIT};
+use weft_model::config_entry::Protocol;
+use weft_names::caller_address::{
+    CALLED_ADDRESS_METADATA, CALLER_METADATA, HOP_LIMIT, OF_PROXY, PROXY_METADATA, REPLY_HOP_LIMIT,
+};
 use weft_proto::any;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::cluster::cluster::{
@@ -35,7 +38,7 @@ const IPV6_MINHOPCOUNT: (i64, i64) = (41, 73);
 
 /// The cluster for a port of the application.
 pub(super) fn cluster(app: &LocalApp) -> Resource {
-    named(&names::local_app(&app.port), app)
+    Resource::of(&with_source(&names::local_app(&app.port), app))
 }
 
 /// The cluster for the application behind an exposed path.
@@ -46,7 +49,15 @@ pub(super) fn exposed(name: &str, port: &ExposedPort, path: &ExposedPath) -> Res
         is_for_built_in_proxy: port.form == ListenerForm::BuiltInProxy,
         ..LocalApp::at(path.local.clone(), path.protocol)
     };
-    named(name, &app)
+
+    // The kubelet's gRPC probes take this way, and their application may listen only on the address of its pod.
+    let mut cluster = with_source(name, &app);
+    if path.protocol != Protocol::Http
+        && let Some(metadata) = &mut cluster.metadata
+    {
+        metadata.filter_metadata.extend(marked(CALLED_ADDRESS_METADATA).filter_metadata);
+    }
+    Resource::of(&cluster)
 }
 
 /// The filter of a public listener that makes the caller's address the destination of Envoy's connections.
@@ -55,9 +66,10 @@ pub(super) fn pass_caller() -> Filter {
     set_filter_state::filter(&[(key, "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%", SharedWithUpstream::None)])
 }
 
-fn named(name: &str, app: &LocalApp) -> Resource {
+/// The cluster of an application, with the address from which the proxy connects.
+pub(super) fn with_source(name: &str, app: &LocalApp) -> Cluster {
     let cluster = Cluster { transport_socket: app.proxy_header.map(with_header), ..local(name, app) };
-    Resource::of(&match (app.source, &app.local) {
+    match (app.source, &app.local) {
         (Source::Localhost, _) | (_, Local::Pipe { .. }) => cluster,
         // Earlier versions of the built-in proxy ignore metadata, but would reject a cluster with Envoy's settings.
         (Source::Proxy, _) if app.is_for_built_in_proxy => {
@@ -68,7 +80,7 @@ fn named(name: &str, app: &LocalApp) -> Resource {
         }
         (Source::Proxy, _) => Cluster { upstream_bind_config: Some(bound(OF_PROXY.into(), &[])), ..cluster },
         (Source::Caller, Local::Tcp { port, .. }) => to_caller(cluster, app.own_address, *port),
-    })
+    }
 }
 
 /// The cluster that connects to this port at the address from [`pass_caller`].
