@@ -11,6 +11,7 @@ use crate::access::Access;
 use crate::kubernetes::Object;
 use crate::kubernetes::api::{IpEntry, PodObject};
 use crate::lenient;
+use crate::names::INJECTED_LABEL;
 use crate::openings::{allows_by_default, is_permissive};
 use crate::owners::mirroring::mirror;
 
@@ -41,6 +42,8 @@ struct PlainCallers {
 struct PlainCaller {
     address: String,
     to: String,
+    /// The called addresses, each with its port.
+    called: Vec<String>,
 }
 
 /// The response of `/v1/weft/edges`.
@@ -79,7 +82,7 @@ pub(super) async fn check(installation: &Installation<'_>, namespaces: &[Object]
     let is_in = |service: &str, namespace: &Object| split(service).0 == mirror(settings, namespace);
     let details = permissive.iter().map(|namespace| {
         let incoming = callers.iter().filter(|caller| is_in(&caller.to, namespace));
-        listed(namespace, incoming.map(|caller| format!("{} → {}", describe(&caller.address, &pods), caller.to)))
+        listed(namespace, incoming.map(|caller| describe_call(caller, &pods)))
     });
     lines.advise("all namespaces require mutual TLS", Ok(details.collect()), "weft k8s require-mtls NAMESPACE");
 
@@ -107,6 +110,23 @@ async fn check_invariants(access: Option<&Access>, lines: &mut Lines) {
     let broken = proofs.iter().filter(|proof| proof.reason.ends_with("permissive)"));
     let details = broken.map(|proof| format!("{}: {}: {}", proof.invariant, proof.assertion, proof.reason)).collect();
     lines.require("no plain text gets around an invariant", Ok(details), "weft k8s require-mtls NAMESPACE");
+}
+
+/// A call in plain text with its ports. A caller with a proxy makes such calls to the ports that the mesh does not know.
+fn describe_call(caller: &PlainCaller, pods: &[PodObject]) -> String {
+    let call = format!("{} → {}", describe(&caller.address, pods), caller.to);
+    let ports: BTreeSet<_> = caller.called.iter().filter_map(|address| address.rsplit(':').next()).collect();
+    if ports.is_empty() {
+        return call;
+    }
+
+    let is_caller = |pod: &&PodObject| pod.status.pod_ips.iter().any(|entry| entry.ip == caller.address);
+    let advice = if pods.iter().filter(is_caller).any(|pod| pod.label(INJECTED_LABEL).is_some()) {
+        " (the caller has a proxy: check that the called pod declares the port as a containerPort)"
+    } else {
+        ""
+    };
+    format!("{call} on port {}{advice}", Vec::from_iter(ports).join(" and "))
 }
 
 /// Names the pod or the node that has an address, if one does.
