@@ -12,6 +12,7 @@ use crate::error::statuses;
 const MESSAGES: &[(&str, ErrorCode, &str)] = &[
     // Policy and certificates.
     ("the write * the invariant", ErrorCode::BrokenInvariant, ""),
+    ("trial * is still running", ErrorCode::TrialRunning, ""),
     ("referenced JWT provider does not exist", ErrorCode::MissingReference, "JWT.Providers"),
     ("Cannot * non-existent", ErrorCode::NotFound, ""),
     ("duplicate intention found", ErrorCode::DuplicateIntention, "SourceName"),

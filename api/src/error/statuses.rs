@@ -23,6 +23,7 @@ pub(crate) const fn of(code: ErrorCode) -> StatusCode {
         ErrorCode::WrongMethod => StatusCode::METHOD_NOT_ALLOWED,
         ErrorCode::SlowBody => StatusCode::REQUEST_TIMEOUT,
         ErrorCode::Conflict
+        | ErrorCode::TrialRunning
         | ErrorCode::AlreadyExists
         | ErrorCode::DuplicateIntention
         | ErrorCode::MissingReference

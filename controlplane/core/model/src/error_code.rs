@@ -70,6 +70,8 @@ codes! {
         "Send the request again.",
     Conflict "conflict" "" "The request conflicts with stored data"
         "Change the request, or first change the object that the detail names.",
+    TrialRunning "trial-running" "" "Another trial of the same services is running"
+        "Wait for its end, or end it with `DELETE /v1/weft/trial/ID`.",
     AlreadyExists "already-exists" "" "The name or ID is taken"
         "Update the existing object, or choose another name.",
     DuplicateIntention "duplicate-intention" "duplicate intention found" "The intention exists already"

@@ -6,8 +6,8 @@ use tokio::time::{Instant, sleep, timeout};
 use weft_api::wire::trial::{TrialPairRow, TrialReport, TrialResult};
 use weft_client::failure::{Context, Failure};
 use weft_client::process::stop_signal;
-use weft_client::{Client, Json, Request};
-use weft_model::GoDuration;
+use weft_client::{Client, ClientError, Json, Request};
+use weft_model::{ErrorCode, GoDuration};
 use weft_state::wire::OpenEnum;
 
 use crate::{labels, output, remembered};
@@ -73,7 +73,15 @@ impl TrialFlags {
         let start = self.with_budget(transaction).param("dry-run", "").param("trial", &duration.to_string());
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
         let start = start.param_if("window", self.window.as_deref());
-        let first = start.fetch().await.context("Error starting the trial")?;
+        let first = match start.fetch().await {
+            Err(ClientError::Status { problem: Some(problem), .. }) if problem.has(ErrorCode::TrialRunning) => {
+                return Err(Failure::new(
+                    "Another trial of these services is still running, so nothing was written. Wait for its end, or \
+                     interrupt the command that has started it.",
+                ));
+            }
+            answer => answer.context("Error starting the trial")?,
+        };
 
         // Such a server answers with a plan.
         let no_trials = || Failure::new("The server has no trials: upgrade it");

@@ -93,11 +93,22 @@ impl Flags {
         Ok(Session { access, client, services, _forwarder: Some(forwarder) })
     }
 
-    /// Runs a trial of these entries and prints its report. Returns an exit code after a failed trial or a dry run.
-    async fn try_out(&self, client: &Client, entries: Vec<Value>) -> Result<Option<u8>, Failure> {
+    /// Runs a trial of these entries and prints the new intentions and its report.
+    /// Returns an exit code after a failed trial or a dry run.
+    async fn try_out(
+        &self,
+        client: &Client,
+        entries: Vec<Value>,
+        new: &CallersByService,
+    ) -> Result<Option<u8>, Failure> {
         let transaction = client.put("/v1/txn").json(entries.iter().map(write_operation).collect());
         let report = if entries.is_empty() { None } else { self.trial.or_for(TRIAL).run(client, transaction).await? };
         let report = report.as_ref().and_then(|report| report.typed.as_ref());
+        for (to, callers) in new {
+            for from in callers {
+                output::print(&output::printable(&format!("New intention: {from} => {to}")))?;
+            }
+        }
         output::print(&trial::listing(report))?;
 
         if !trial::has_passed(report) {
@@ -171,7 +182,9 @@ impl RequireMtls {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
         let Session { access, client, services, .. } = &self.flags.open(env).await?;
         let defaults = stored(client, "service-defaults").await?;
-        if let Some(code) = self.flags.try_out(client, strict_defaults(&defaults, services)).await? {
+        if let Some(code) =
+            self.flags.try_out(client, strict_defaults(&defaults, services), &CallersByService::new()).await?
+        {
             return Ok(code);
         }
 
@@ -193,7 +206,7 @@ impl DefaultDeny {
 
         let intentions = stored(client, "service-intentions").await?;
         let entries = intentions_for_trial(&intentions, &needed, services)?;
-        if let Some(code) = self.flags.try_out(client, entries.into_values().collect()).await? {
+        if let Some(code) = self.flags.try_out(client, entries.into_values().collect(), &needed).await? {
             return Ok(code);
         }
 
@@ -256,8 +269,8 @@ async fn calls_allowed_by_default(
     Ok(calls)
 }
 
-/// The entries that change, by name: they gain the `needed` callers, and lose the source that allows everybody. Prints each
-/// new intention. The entries are edited as JSON, so that the fields of newer servers are kept.
+/// The entries that change, by name: they gain the `needed` callers, and lose the source that allows everybody.
+/// The entries are edited as JSON, so that the fields of newer servers are kept.
 fn intentions_for_trial(
     intentions: &BTreeMap<String, Value>,
     needed: &CallersByService,
@@ -277,9 +290,6 @@ fn intentions_for_trial(
         let added = callers.iter().map(|from| json!({"Name": from, "Action": "allow"}));
         entry["Sources"] = sources(Some(&entry)).into_iter().chain(added).collect();
         entries.insert(to.clone(), entry);
-        for from in callers {
-            output::print(&output::printable(&format!("New intention: {from} => {to}")))?;
-        }
     }
 
     let allows_everybody = |source: &Value| source["Name"] == ALL && source["Action"] == "allow";
