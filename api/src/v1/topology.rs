@@ -110,7 +110,7 @@ fn service(view: &StateView<'_>, name: ServiceName, instances: &[(&Service, Chec
     let prefix = name.as_str().split('-').next().unwrap_or_default();
 
     Some(ServiceRow {
-        kind: kind.as_str(),
+        kind: kind.as_str().to_owned(),
         group: group.map_or(prefix, String::as_str).to_owned(),
         status: Some(status),
         state: Some(Health::of_checks(Some(status))),

@@ -30,8 +30,7 @@ pub struct ServiceRow {
     /// The name of the service.
     pub name: ServiceName,
     /// The kind of proxy or gateway; empty for an application.
-    #[serde(skip_deserializing)]
-    pub(crate) kind: &'static str,
+    pub kind: String,
     /// `Meta.group`, else the name up to its first `-`.
     pub group: String,
     /// Passing or critical if all instances are, otherwise warning.

@@ -26,6 +26,12 @@ impl CallFlags {
         let request = client.get(path).param_if("window", self.window.as_deref());
         request.service("from", self.from.as_ref()).service("to", self.to.as_ref())
     }
+
+    /// The same for the calls of the service with this full name.
+    pub(crate) fn request_from<'a>(&self, client: &'a Client, path: &str, caller: &str) -> Request<'a> {
+        let request = client.get(path).param_if("window", self.window.as_deref());
+        request.param("from", &weft_names::namespace::explicit(caller)).service("to", self.to.as_ref())
+    }
 }
 
 /// The name in the row of a subset: one word, so that the columns of all rows have the same numbers.

@@ -6,6 +6,7 @@ use weft_api::wire::topology::{ServiceRow, Topology};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, Failure};
 use weft_client::{Client, HttpFlags, Json, ServiceArg};
+use weft_model::catalog::ServiceKind;
 use weft_policy::observed::TrafficStats;
 use weft_policy::verdicts::Health;
 
@@ -17,7 +18,8 @@ use crate::view::{View, ViewFlags};
 
 /// Show requests, errors and latency of each service
 ///
-/// The metrics are those of the calls to the service, as the sidecars of its callers see them. A service is failing if
+/// The metrics are those of the calls to the service, as the sidecars of its callers see them. Its own sidecars count
+/// callers without a proxy, and an API or ingress gateway shows the calls that it forwards. A service is failing if
 /// none of its instances passes its checks or at least 5 % of the calls fail, and degraded if some instances do not
 /// pass or 1 % of the calls fail. Its state is unknown if no proxy counts its requests. Exit code 0 means that no listed service is failing, 2 that one is, 1 an error.
 #[derive(Debug, clap::Args)]
@@ -70,6 +72,9 @@ impl Stat {
         let mut remote = self.remote_services(client, &edges);
         services.retain(|row| connection.shows(&row.name));
         remote.retain(|row| connection.shows(&row.name));
+        for row in &mut services {
+            self.add_forwarded_calls(client, row, &edges.typed, &topology).await?;
+        }
         let all: Vec<_> = services.iter().chain(&remote).collect();
         if all.is_empty() {
             client.tell_if_filtered();
@@ -93,6 +98,39 @@ impl Stat {
             json["NotKnown"] = json!(edges.typed.not_known);
         }
         Ok(View { json, text, has_fault })
+    }
+
+    /// Gives an API or ingress gateway the metrics of the calls that it forwards, because its clients report none.
+    async fn add_forwarded_calls(
+        &self,
+        client: &Client,
+        row: &mut Row,
+        edges: &EdgesAnswer,
+        topology: &Topology,
+    ) -> Result<(), Failure> {
+        let kinds = [ServiceKind::ApiGateway.as_str(), ServiceKind::IngressGateway.as_str()];
+        let is_gateway =
+            |service: &ServiceRow| service.name.as_str() == row.name && kinds.contains(&service.kind.as_str());
+        if !topology.services.iter().any(is_gateway) {
+            return Ok(());
+        }
+        if !edges.edges.iter().any(|edge| edge.from.as_str() == row.name && edge.calls.is_used()) {
+            "-".clone_into(&mut row.protocol);
+            return Ok(());
+        }
+
+        // Percentiles cannot be added up here, so the server does it.
+        let request = self.calls.request_from(client, "/v1/weft/edges", &row.name).param("local", "");
+        let forwarded: Json<EdgesAnswer> = request.read_json().await.context("Error reading the calls")?;
+        let total = forwarded.typed.total;
+        row.state = Health::of_service(row.state, total.state());
+        row.protocol = if total.figures.requests > 0 { "http" } else { "tcp" }.to_owned();
+        row.figures = total.figures;
+        for (key, value) in forwarded.raw["Total"].as_object().into_iter().flatten() {
+            row.json[key] = value.clone();
+        }
+        row.json["State"] = json!(row.state);
+        Ok(())
     }
 
     /// The selected services of other datacenters and of peers, with the calls from this datacenter.

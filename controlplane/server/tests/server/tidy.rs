@@ -50,7 +50,10 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/proxies/mod.rs", &["Federation"]),
     ("commands/proxies/registered.rs", &["Proxies"]),
     ("commands/proxy/config.rs", &["Resources"]),
-    ("commands/stat.rs", &["RemoteServices", "NotKnown", "Window", "Since", "Servers", "Omitted", "Services"]),
+    (
+        "commands/stat.rs",
+        &["RemoteServices", "NotKnown", "Window", "Since", "Servers", "Omitted", "Services", "Total", "State"],
+    ),
     ("commands/troubleshoot/upstreams.rs", &["Upstreams"]),
     // The other sources are written back as they were read.
     ("commands/operator/revived.rs", &["Sources"]),

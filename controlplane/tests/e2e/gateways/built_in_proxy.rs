@@ -157,7 +157,9 @@ async fn a_registered_gateway_exposes_its_metrics() {
     client.expect("/", "", "web GET /").await;
     Client { port: metrics, ..client }.expect("/stats/prometheus", "", "upstream_rq_total").await;
     Client { port: metrics, ..client }.expect("/config_dump", "", "HTTP/1.1 404").await;
-    for (command, text) in [("edges --to web", "front"), ("stat web", " 0% ")] {
+    for (command, text) in
+        [("edges --to web", "front"), ("stat web", " 0% "), ("stat front", " 0% "), ("stat front", " http")]
+    {
         until_ok(command, 10 * SECOND, async || try_command(&agent, command, 0, &[text]).await).await;
     }
 }
