@@ -8,6 +8,7 @@ use weft_model::names::namespace::{join, split};
 
 use super::Access;
 use crate::config::kinds::{CUSTOM_KINDS, IntentionsSpec};
+use crate::config::service_names;
 use crate::http::Error;
 use crate::kubernetes::api::{PodObject, PodPhase, Service, WorkloadObject};
 use crate::kubernetes::resource::{DAEMON_SET, DEPLOYMENT, NAMESPACE, POD, SERVICE, STATEFUL_SET};
@@ -112,6 +113,9 @@ impl Access {
         let kind = kind.ok_or_else(|| Error::Invalid("intentions are no resource".to_owned()))?;
         let all = self.kubernetes.list(&kind.resource, &self.namespace, "").await?;
         let stored = all.iter().find(|resource| {
+            if let Ok(Some(named)) = service_names::subject(kind.entry, resource) {
+                return service_names::remembered(resource, &named).iter().any(|account| account == service);
+            }
             kind.entry(resource, &self.mirror, &Owners::default()).is_ok_and(|entry| entry.name() == service)
         });
 
@@ -123,7 +127,9 @@ impl Access {
             Some(stored) => lenient::decode::<IntentionsSpec>(&stored.spec).sources,
             None => Vec::new(),
         };
-        sources.extend(callers.iter().map(source));
+        // A resource for a Service may have got the caller for another of its accounts.
+        let added: Vec<_> = callers.iter().map(source).filter(|source| !sources.contains(source)).collect();
+        sources.extend(added);
 
         let name = split(service).1;
         let resource = &kind.resource;

@@ -24,6 +24,7 @@ pub(crate) struct StoredEntry {
     protocol: String,
     port_protocols: BTreeMap<String, String>,
     allows_permissive: bool,
+    has_destination: bool,
     /// The sources of the intentions for `*` or for `*/*`.
     wildcard_sources: Vec<WithJson<IntentionSource>>,
     pub(crate) mentions: BTreeSet<String>,
@@ -45,6 +46,7 @@ impl StoredEntry {
             protocol: protocols.general().to_owned(),
             port_protocols: protocols.port_protocols,
             allows_permissive: allows_permissive(document),
+            has_destination: has_destination(document),
             wildcard_sources: if name == "*" || name == ALL { intention_sources(document) } else { Vec::new() },
             mentions: mentions(document),
             document: (is_ours && !has_generated_name).then(|| document.clone()),
@@ -176,6 +178,21 @@ impl<'a> Entries<'a> {
         Ok(&mut self.wanted.entry(key).or_insert_with(new).fields)
     }
 
+    /// Whether an entry exists once the wanted ones are written.
+    pub(super) fn has(&self, kind: Kind, name: &str) -> bool {
+        let key = (kind, name.to_owned());
+        self.wanted.contains_key(&key) || self.fixed(&key).is_some()
+    }
+
+    /// Whether a name stands for hosts outside the mesh.
+    pub(super) fn is_destination(&self, name: &str) -> bool {
+        let key = (Kind::ServiceDefaults, name.to_owned());
+        match self.wanted.get(&key) {
+            Some(wanted) => has_destination(&wanted.fields),
+            None => self.fixed(&key).is_some_and(|stored| stored.has_destination),
+        }
+    }
+
     /// Whether the entry of a terminating gateway names a service.
     pub(crate) fn is_linked(&self, service: &str) -> bool {
         let is_gateway = |key: &EntryKey| key.0 == Kind::TerminatingGateway;
@@ -269,6 +286,10 @@ fn shared_source(kind: Kind, service: &str) -> String {
 /// Whether a source is that of a protocol which a Service or a route needs.
 pub(crate) fn is_protocol(source: &str) -> bool {
     source.starts_with(&shared_source(Kind::ServiceDefaults, ""))
+}
+
+fn has_destination(document: &Value) -> bool {
+    document["Destination"].is_object()
 }
 
 fn allows_permissive(document: &Value) -> bool {

@@ -9,6 +9,7 @@ use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{DEFAULT, split};
 
 use super::fields::{IntentionSource, ItemName, SourceAction};
+use super::{service_names, subsets};
 use crate::kubernetes::{Object, Resource};
 use crate::lenient;
 use crate::owners::Owners;
@@ -63,7 +64,8 @@ pub(crate) struct IntentionsDestination {
 
 impl CustomKind {
     /// The config entry of a resource. Its name is `spec.destination.name` for intentions, and `spec.name` or the name of
-    /// the resource for the other kinds. `own` is the resource's namespace in the mesh.
+    /// the resource for the other kinds. `own` is the resource's namespace in the mesh. Names of Services and the labels
+    /// of subsets are only checked: a plan replaces them first.
     ///
     /// # Errors
     /// All faults of the entry, each with its field.
@@ -80,6 +82,10 @@ impl CustomKind {
         if self.entry == Kind::ServiceResolver && (document.contains_key("backends") || document.contains_key("ports"))
         {
             return Err("spec: backends and ports come from Services: write a Service instead".to_owned());
+        }
+        service_names::named_services(self.entry, resource)?;
+        if let Some(subsets) = document.get_mut("subsets") {
+            subsets::labels_to_filters(subsets, "", &[own].into())?;
         }
 
         let name: String = lenient::decode(document.entry("name").or_insert_with(|| json!(resource.name())));

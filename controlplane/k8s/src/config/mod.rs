@@ -14,13 +14,18 @@ mod moves;
 #[cfg(test)]
 mod namespace_tests;
 mod objects;
+pub(crate) mod preview;
 mod progress;
 mod protocols;
 pub(crate) mod resources;
+pub(crate) mod service_names;
 #[cfg(test)]
 mod service_tests;
+pub(crate) mod sightings;
+mod subsets;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unmatched;
 mod virtual_ips;
 mod writer;
 
@@ -37,6 +42,8 @@ use destinations::{Addresses, Destinations};
 use entries::Entries;
 use kinds::CUSTOM_KINDS;
 use objects::Objects;
+use service_names::Accounts;
+use unmatched::Matcher;
 use virtual_ips::VirtualIps;
 use writer::Writer;
 
@@ -92,7 +99,7 @@ impl<'a> Plan<'a> {
         certificates: &Certificates,
         mut entries: Entries<'a>,
     ) -> Self {
-        let resources = resources::plan(settings, cluster, &mut entries);
+        let mut resources = resources::plan(settings, cluster, &mut entries);
         moves::copy_entries(&cluster.owners, &mut entries);
         let represented = destinations::represented(settings, cluster);
         let mut destinations = Destinations::new(settings, cluster, groups, &represented);
@@ -103,7 +110,17 @@ impl<'a> Plan<'a> {
         problems.extend(crate::openings::plan(settings, cluster, &mut entries));
         problems.extend(resources.iter().flat_map(|resource| resource.problems(&entries)));
         problems.extend(hints::permissions_beside_tcp(cluster, groups, &entries));
+
+        if !resources.is_empty() {
+            let matcher = Matcher::new(cluster, groups, &entries, &represented);
+            resources.iter_mut().for_each(|resource| resource.compare_with_pods(&matcher));
+        }
         Self { entries, addresses, resources, gateway_api, problems }
+    }
+
+    fn without_entries(self) -> Plan<'static> {
+        let Self { entries: _, addresses, resources, gateway_api, problems } = self;
+        Plan { entries: Entries::none(), addresses, resources, gateway_api, problems }
     }
 
     pub(crate) fn updates(&self, results: &WriteResults<'_>) -> Vec<Update> {
@@ -139,6 +156,7 @@ pub(crate) async fn run(
     }
 
     let mut last = None::<(Cluster, Arc<Groups>, Settled)>;
+    let mut accounts = Accounts::default();
     let mut next_audit = Instant::now() + AUDIT_PAUSE;
     loop {
         if next_audit <= Instant::now() {
@@ -149,9 +167,11 @@ pub(crate) async fn run(
         // The last plan is reused if none of its inputs has changed.
         let seen = cluster.borrow_and_update().clone();
         let current = groups.borrow_and_update().clone().unwrap_or_default();
+        let last_accounts = std::mem::replace(&mut accounts, Accounts::of(&context.settings, &seen));
         let mut reusable = None;
         if let Some((last_cluster, last_groups, settled)) = last.take()
             && !seen.differs(&last_cluster, &inputs)
+            && accounts == last_accounts
             && seen.owners == last_cluster.owners
             && !current.differs(&last_groups, |_| true)
         {
@@ -174,7 +194,9 @@ pub(crate) async fn run(
             seen.mesh_namespace(&context.settings, namespace).is_some() || seen.has_configuration_in(namespace)
         };
         let has_changed = |now: &Option<Arc<Groups>>| now.as_ref().is_some_and(|now| now.differs(&current, counts));
+        let with_pods = cluster.clone();
         tokio::select! {
+            () = until_outdated(&context.settings, &accounts, with_pods) => {}
             has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
             true = async { groups.wait_for(has_changed).await.is_ok() } => {}
             () = sleep_until(objects.next_round(next_audit)) => {}
@@ -182,6 +204,20 @@ pub(crate) async fn run(
         // Let further changes accumulate, so that one round handles them together.
         sleep(GATHERING).await;
     }
+}
+
+/// Waits until a Service that a resource names has other accounts.
+async fn until_outdated(settings: &Settings, accounts: &Accounts, mut cluster: watch::Receiver<Cluster>) {
+    while cluster.changed().await.is_ok() {
+        let begun = Instant::now();
+        let now = cluster.borrow_and_update().clone();
+        if accounts.is_outdated(settings, &now) {
+            return;
+        }
+        // In a large cluster whose pods keep changing, the comparisons take at most a tenth of the time.
+        sleep(GATHERING.max(begun.elapsed() * 9)).await;
+    }
+    std::future::pending().await
 }
 
 /// A plan whose entries the servers have. Each Service has an entry, so an audit plans again only after a change.
@@ -208,12 +244,12 @@ async fn round(
     let certificates = gateway_api::read_certificates(kubernetes, settings, cluster).await?;
 
     // If no certificate and no stored entry has changed either, the entries need no new plan.
-    if let Some(settled) = settled
+    if let Some(mut settled) = settled
         && settled.certificates == certificates
         && settled.indexes == writer.indexes().await?
     {
         let written = virtual_ips.write(&settled.plan.addresses).await;
-        let problems = objects.write(context, &settled.plan, &BTreeMap::new()).await;
+        let problems = objects.write(context, &mut settled.plan, &BTreeMap::new()).await;
         reporter.set("config entries", settled.count, [settled.plan.problems.clone(), problems].concat());
         return written.map(|()| Some(settled));
     }
@@ -240,18 +276,17 @@ async fn round(
 
     // An error is returned only at the end, so that the statuses are still written.
     let written = virtual_ips.write(&plan.addresses).await;
-    let problems = [plan.problems.clone(), objects.write(context, &plan, &refused).await].concat();
+    let problems = [plan.problems.clone(), objects.write(context, &mut plan, &refused).await].concat();
     let unreported = unreported_refusals(settings, cluster, &refused, &problems);
     reporter.set_moves(progress::lines(settings, cluster, &stored));
-    let Plan { entries, addresses, resources, gateway_api, problems: of_plan } = plan;
-    let count = entries.wanted.len();
+    let count = plan.entries.wanted.len();
     reporter.set("config entries", count, [problems, unreported].concat());
 
     // A plan is not reused after a refusal, or while services move between mesh namespaces: the progress of a move also
     // depends on single pods.
     let is_reusable = first.is_empty() && cluster.owners.moving.is_empty();
     let indexes = if is_reusable { writer.settled_indexes(&stored) } else { None };
-    let plan = Plan { entries: Entries::none(), addresses, resources, gateway_api, problems: of_plan };
+    let plan = plan.without_entries();
     written.map(|()| indexes.map(|indexes| Settled { plan, count, certificates, indexes }))
 }
 

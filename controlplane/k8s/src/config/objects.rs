@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::conditions::Fault;
 use super::resources::Planned;
+use super::sightings::Sightings;
 use super::{Plan, Update, WriteResults};
 use crate::controller::Context;
 use crate::gateway_api::Deployed;
@@ -26,6 +27,7 @@ pub(super) struct Objects {
     deployments: Writes<Key, Option<Fault>>,
     updates: Writes<(Resource, Key), ()>,
     next_status: Option<Instant>,
+    sightings: Sightings,
 }
 
 impl Objects {
@@ -34,9 +36,10 @@ impl Objects {
     pub(super) async fn write(
         &mut self,
         context: &Context,
-        plan: &Plan<'_>,
+        plan: &mut Plan<'_>,
         refused: &BTreeMap<String, String>,
     ) -> Vec<Problem> {
+        self.sightings.confirm(&context.servers, plan).await;
         self.deployments.run(plan.gateway_api.deployments(&context.kubernetes, &context.settings)).await;
         self.next_status = plan.resources.iter().any(Planned::is_progressing).then(|| Instant::now() + CANARY_PAUSE);
         let (deployed, unknown) = self.deployed();

@@ -170,13 +170,18 @@ fn references_of_resources(settings: &Settings, cluster: &Cluster) -> Vec<Refere
 
             references.push(References {
                 object: source(&kind.resource, object),
-                now: mentions(&now.to_json()),
-                then: mentions(&then.to_json()),
+                now: identities(&now.to_json()),
+                then: identities(&then.to_json()),
                 entry: Some((then.kind(), then.name().to_owned())),
             });
         }
     }
     references
+}
+
+/// The names in an entry, without those of Services, which follow a move by themselves.
+fn identities(entry: &serde_json::Value) -> BTreeSet<String> {
+    mentions(entry).into_iter().filter(|name| !super::service_names::is_service(name)).collect()
 }
 
 /// The service names in annotations: those that Services without a selector stand for, and the upstreams of pods. Each

@@ -1,5 +1,6 @@
 //! The config entries of weft's own resources, and their status. No IO.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -10,14 +11,17 @@ use weft_model::config_entry::{
 };
 use weft_model::intention::Action;
 use weft_model::names::WILDCARD;
-use weft_model::names::namespace::split;
+use weft_model::names::namespace::{DEFAULT, split};
 
 use super::conditions::{Conditions, Fault};
 use super::entries::{Entries, WantedEntry, mentions};
 use super::kinds::{CUSTOM_KINDS, CustomKind, IntentionsSpec};
-use super::{Update, WriteResults};
+use super::service_names::{self, Accounts, Remembered, Rewritten};
+use super::sightings::Sightings;
+use super::unmatched::{Doubt, Matcher};
+use super::{Update, WriteResults, subsets};
 use crate::cluster::Cluster;
-use crate::kubernetes::{Object, Resource};
+use crate::kubernetes::{Key, Object, Resource};
 use crate::lenient;
 use crate::names::FINALIZER;
 use crate::owners::Owners;
@@ -30,6 +34,9 @@ use crate::settings::{Settings, may_use};
 /// The annotation with which a resource takes over an entry that somebody else has written.
 const MIGRATE: &str = "consul.hashicorp.com/migrate-entry";
 
+/// The reason of a fault that leaves `Synced` true.
+pub(super) const WARNING: &str = "Warning";
+
 /// A resource, and why its entry is not written.
 pub(crate) struct Planned {
     resource: Resource,
@@ -39,37 +46,74 @@ pub(crate) struct Planned {
     notices: Vec<String>,
     is_permissive: bool,
     canary: Option<Status>,
+    /// The entries that the resource has got.
+    entries: Vec<ConfigEntry>,
+    /// `None` if the stored list stays, because the resource is invalid.
+    services: Option<Vec<Remembered>>,
+    /// Where the resource matches nothing, or more than was written.
+    warnings: BTreeSet<String>,
+    /// What no pod matches, and those of these doubts that the catalog has confirmed.
+    pub(super) doubts: Vec<Doubt>,
+    unmatched: BTreeSet<String>,
+}
+
+/// The entries of a valid resource.
+struct Decoded {
+    entries: Vec<ConfigEntry>,
+    rewritten: Rewritten,
 }
 
 /// Adds the config entries of all custom resources. If two define the same entry, the older one gets it.
 pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Planned> {
+    let accounts = Accounts::of(settings, cluster);
     let mut planned = Vec::new();
+    let mut needed_subsets = BTreeSet::new();
     for kind in CUSTOM_KINDS {
         let mut objects: Vec<_> = cluster.resources(kind).collect();
         objects.sort_by_cached_key(|object| object.age());
 
         // The stored entries of invalid resources are frozen, which keeps them unchanged. This comes first, so that no
         // other resource can take them.
-        let mut decoded = Vec::new();
+        let mut all = Vec::new();
+        let mut holders = BTreeMap::new();
         for object in objects {
-            let entry = (!object.is_being_deleted()).then(|| owned_entry(settings, cluster, kind, object));
-            if matches!(entry, Some(Err(_))) {
-                freeze(settings, cluster, entries, kind, object);
+            let decoded =
+                (!object.is_being_deleted()).then(|| decode(settings, cluster, &accounts, entries, kind, object));
+            match &decoded {
+                None => {}
+                Some(Err(_)) => freeze(settings, cluster, entries, kind, object),
+                Some(Ok(decoded)) => {
+                    let source = source(&kind.resource, object);
+                    let held = decoded.entries.iter().filter(|entry| is_written_by(entries, entry, &source));
+                    holders.extend(held.map(|entry| (entry.name().to_owned(), source.clone())));
+                    needed_subsets.extend(decoded.rewritten.subsets.iter().cloned());
+                }
             }
-            decoded.push((object, entry));
+            all.push((object, decoded));
         }
 
-        for (object, entry) in decoded {
+        for (object, decoded) in all {
             // The resources of other namespaces may belong to another installation, unless this one has written their entry.
             if settings.watches(object.namespace()) || entries.is_written_by(None, &source(&kind.resource, object)) {
-                planned.push(plan_resource(settings, cluster, entries, kind, object, entry));
+                planned.push(plan_resource(settings, cluster, entries, kind, object, decoded, &holders));
             }
+        }
+    }
+
+    for (account, service) in needed_subsets {
+        if cluster.may_configure(settings, &service.namespace, &account).is_ok() {
+            subsets::add_for(settings, entries, &service, &account);
         }
     }
     planned
 }
 
-/// Adds the entry of one resource. `entry` is `None` if the resource is being deleted.
+fn is_written_by(entries: &Entries<'_>, entry: &ConfigEntry, source: &str) -> bool {
+    entries.is_written_by(Some(&(entry.kind(), entry.name().to_owned())), source)
+}
+
+/// Adds the entries of one resource. `decoded` is `None` if the resource is being deleted. `holders` has the source of each
+/// stored entry that is still wanted.
 ///
 /// A resource with a fault keeps its stored entries, so that a mistake cannot remove an intention that denies.
 fn plan_resource(
@@ -78,7 +122,8 @@ fn plan_resource(
     entries: &mut Entries<'_>,
     kind: &CustomKind,
     object: &Arc<Object>,
-    entry: Option<Result<ConfigEntry, Fault>>,
+    decoded: Option<Result<Decoded, Fault>>,
+    holders: &BTreeMap<String, String>,
 ) -> Planned {
     let mut planned = Planned {
         resource: kind.resource,
@@ -87,30 +132,53 @@ fn plan_resource(
         notices: Vec::new(),
         is_permissive: false,
         canary: (kind.entry == Kind::Canary).then(Status::default),
+        entries: Vec::new(),
+        services: None,
+        warnings: BTreeSet::new(),
+        doubts: Vec::new(),
+        unmatched: BTreeSet::new(),
+    };
+    let decoded = match decoded {
+        None => return planned,
+        Some(Err(fault)) => return Planned { fault: Some(fault), ..planned },
+        Some(Ok(decoded)) => decoded,
     };
 
-    match entry {
-        None => {}
-        Some(Err(fault)) => planned.fault = Some(fault),
-        Some(Ok(entry)) => {
-            planned.notices = notices(&entry);
-            planned.is_permissive = is_permissive(&entry);
-            planned.canary = entry.document().map(|canary| entries.canary_status(canary));
+    let source = source(&kind.resource, object);
+    let is_for_service = matches!(service_names::subject(kind.entry, object), Ok(Some(_)));
+    for entry in decoded.entries {
+        planned.notices = notices(&entry);
+        planned.is_permissive |= is_permissive(&entry);
+        planned.canary = entry.document().map(|canary| entries.canary_status(canary));
 
-            let source = source(&kind.resource, object);
-            // While a service moves between mesh namespaces, its name in `default` gets the entry too.
-            if let Some(former) = former_name(settings, cluster, object, &entry) {
-                // As before the move, an older resource or somebody else may have this entry.
-                let _ = add(entries, object, &source, &entry, former);
-            }
-            planned.fault = add(entries, object, &source, &entry, entry.name()).err();
+        // No webhook could warn if a new pod made one resource displace another.
+        if is_for_service
+            && let Some(holder) = holders.get(entry.name())
+            && *holder != source
+        {
+            let why = format!("the {} {} comes from {holder}", entry.kind().as_str(), entry.name());
+            planned.fault = Some(Fault::new("Conflicted", why));
+            continue;
+        }
+
+        // While a service moves between mesh namespaces, its name in `default` gets the entry too.
+        if let Some(former) = former_name(settings, cluster, object, &entry) {
+            // As before the move, an older resource or somebody else may have this entry.
+            let _ = add(entries, object, &source, &entry, former);
+        }
+        match add(entries, object, &source, &entry, entry.name()) {
+            Ok(()) => planned.entries.push(entry),
+            Err(fault) => planned.fault = Some(fault),
         }
     }
 
-    if planned.fault.is_some() {
+    // A conflict about one account must not keep the entries of the accounts that have left the Service.
+    if planned.fault.as_ref().is_some_and(|fault| !is_for_service || fault.reason == "Invalid") {
         freeze(settings, cluster, entries, kind, object);
     }
-    planned
+    let Rewritten { omission, warnings, services, .. } = decoded.rewritten;
+    planned.fault = planned.fault.or(omission);
+    Planned { warnings, services: Some(services), ..planned }
 }
 
 /// Keeps the stored entries of a resource with a fault: without them, an intention that denies would be gone. An entry for
@@ -156,18 +224,45 @@ fn only_forbids(entry: &ConfigEntry) -> bool {
     entry.kind() == Kind::Invariant || entry.document().is_some_and(denies)
 }
 
-fn owned_entry(
+/// Replaces the Services and labels in a resource, decodes its entries, and checks that its namespace owns them.
+fn decode(
     settings: &Settings,
     cluster: &Cluster,
+    accounts: &Accounts,
+    stored: &Entries<'_>,
     kind: &CustomKind,
     object: &Object,
-) -> Result<ConfigEntry, Fault> {
+) -> Result<Decoded, Fault> {
     let outside = || {
         Fault::new("NamespaceNotInMesh", format!("the namespace {} is not in the mesh: label it", object.namespace()))
     };
     let namespace = cluster.mesh_namespace(settings, object.namespace()).ok_or_else(outside)?;
-    let entry = entry(settings, namespace, &cluster.owners, kind, object)?;
-    check_owner(settings, cluster, object, &entry).map(|()| entry).map_err(Fault::with("NotOwner"))
+    let mut rewritten = service_names::rewrite(settings, accounts, kind.entry, object, mirror(settings, namespace))?;
+
+    let mut entries = Vec::new();
+    for spec in std::mem::take(&mut rewritten.specs) {
+        let mut resolved = Object { spec: spec.fields, ..object.without_spec() };
+        let mut decoded = entry(settings, namespace, &cluster.owners, kind, &resolved)?;
+        if let Some(subsets) = resolved.spec.get_mut("subsets") {
+            let namespaces = namespaces_of_pods(cluster, object, decoded.name());
+            subsets::labels_to_filters(subsets, &settings.cluster, &namespaces).map_err(Fault::with("Invalid"))?;
+            decoded = entry(settings, namespace, &cluster.owners, kind, &resolved)?;
+        }
+
+        check_owner(settings, cluster, object, &decoded).map_err(Fault::with("NotOwner"))?;
+        if !spec.only_updates || is_written_by(stored, &decoded, &source(&kind.resource, object)) {
+            entries.push(decoded);
+        }
+    }
+    Ok(Decoded { entries, rewritten })
+}
+
+/// The Kubernetes namespaces in which the service of a resource can have pods.
+fn namespaces_of_pods<'a>(cluster: &'a Cluster, object: &'a Object, service: &'a str) -> BTreeSet<&'a str> {
+    match split(service) {
+        (DEFAULT, _) => cluster.owners.of(service).into_iter().chain([object.namespace()]).collect(),
+        (mirrored, _) => BTreeSet::from([mirrored]),
+    }
 }
 
 /// Checks that the namespace of a resource owns everything that its config entry affects.
@@ -234,6 +329,23 @@ fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigE
 }
 
 impl Planned {
+    pub(super) fn id(&self) -> (Resource, Key) {
+        (self.resource, self.object.key())
+    }
+
+    /// Looks for the names and subsets that match no pod, once the plan has all entries.
+    pub(super) fn compare_with_pods(&mut self, matcher: &Matcher<'_>) {
+        for entry in std::mem::take(&mut self.entries) {
+            self.doubts.extend(matcher.doubts(&self.object, &entry));
+            self.warnings.extend(matcher.warnings(&self.object, &entry));
+        }
+    }
+
+    pub(super) fn confirm_doubts(&mut self, sightings: &Sightings) {
+        let confirmed = self.doubts.iter().filter(|doubt| sightings.lacks(&doubt.instances));
+        self.unmatched = confirmed.map(|doubt| doubt.message.clone()).collect();
+    }
+
     /// Whether the servers will change the status of the resource by themselves.
     pub(super) fn is_progressing(&self) -> bool {
         self.fault.is_none() && self.canary.as_ref().is_some_and(|status| !status.phase.has_ended())
@@ -270,8 +382,19 @@ impl Planned {
         let stored = object.stored_status();
         let conditions = Conditions::new(object, &stored.conditions, results.now);
         let is_gone = object.is_being_deleted() && fault.is_none();
-        let synced = conditions.unless("Synced", fault.as_ref());
-        let status = match &self.canary {
+        let warnings: Vec<_> = self.warnings.union(&self.unmatched).cloned().collect();
+        let synced = if warnings.is_empty() {
+            conditions.unless("Synced", fault.as_ref())
+        } else {
+            let warning = format!("Warning: {}", warnings.join("; "));
+            match &fault {
+                None => conditions.stated("Synced", true, "Synced", &warning),
+                Some(fault) => {
+                    conditions.stated("Synced", false, fault.reason, &format!("{}. {warning}", fault.message))
+                }
+            }
+        };
+        let mut status = match &self.canary {
             _ if is_gone => Value::Null,
             Some(canary) => {
                 let promoted = conditions.unless("Promoted", not_promoted(canary).as_ref());
@@ -279,13 +402,16 @@ impl Planned {
             }
             None => json!({"conditions": [synced]}),
         };
+        if let Some(services) = &self.services {
+            status["services"] = if services.is_empty() { Value::Null } else { json!(services) };
+        }
 
         Update {
             resource: self.resource,
             object: Arc::clone(&self.object),
             status,
             finalizers: Some(finalizers),
-            faults: fault.into_iter().collect(),
+            faults: fault.into_iter().chain(warnings.into_iter().map(Fault::with(WARNING))).collect(),
         }
     }
 }

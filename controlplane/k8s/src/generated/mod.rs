@@ -31,6 +31,11 @@ fn definition(kind: &CustomKind) -> Value {
         "observedGeneration": {"type": "integer"},
     }});
     let mut status = json!({"type": "object", "properties": {"conditions": {"type": "array", "items": condition}}});
+    let service =
+        json!({"type": "object", "properties": {"name": string, "accounts": {"type": "array", "items": string}}});
+    status["properties"]["services"] = json!({
+        "type": "array", "items": service, "description": "The accounts for which each name such as svc:api stands.",
+    });
 
     let column = |name: &str, field: &str| json!({"name": name, "type": "string", "jsonPath": format!(".status.conditions[0].{field}")});
     let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
@@ -41,7 +46,7 @@ fn definition(kind: &CustomKind) -> Value {
             columns.push(json!({"name": name, "type": "string", "jsonPath": format!(".status.{field}")}));
         }
     }
-    columns.push(age);
+    columns.extend([age, column("Message", "message")]);
 
     json!({
         "apiVersion": "apiextensions.k8s.io/v1",

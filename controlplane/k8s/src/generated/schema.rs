@@ -37,6 +37,10 @@ pub(super) fn of(kind: Kind) -> Value {
     }
     if kind == Kind::ServiceResolver {
         schema["properties"].as_object_mut().unwrap().retain(|field, _| field != "backends" && field != "ports");
+        schema["properties"]["subsets"]["additionalProperties"]["properties"]["labels"] = json!({
+            "type": "object", "additionalProperties": {"type": "string"},
+            "description": "Selects the pods that have all these labels.",
+        });
     }
     schema
 }

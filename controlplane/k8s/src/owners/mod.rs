@@ -79,6 +79,14 @@ impl Owners {
         Self { claims, lists, mirrored, ..Self::default() }
     }
 
+    /// The owners if nothing but the objects of this cluster had ever claimed a name.
+    pub(crate) fn assumed(settings: &Settings, cluster: &Cluster) -> Self {
+        let mut owners = Self::remaining(settings, cluster, Claims::new());
+        let uses = uses::all(settings, cluster, &owners);
+        owners.record(settings, &uses, BTreeSet::new());
+        owners
+    }
+
     /// The owners of a claimed name: the namespaces with the most specific pattern for it, or else that of its first claim.
     pub(crate) fn of<'a>(&'a self, name: &'a str) -> Vec<&'a str> {
         if !is_in_default(name) {

@@ -9,7 +9,7 @@ use super::Owners;
 use super::mirroring::is_in_default;
 use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
-use crate::config::resources;
+use crate::config::{resources, service_names};
 use crate::gateway_api::own_gateways;
 use crate::kubernetes::resource::{GATEWAY, POD, SERVICE};
 use crate::kubernetes::{Key, Object, Resource};
@@ -46,7 +46,9 @@ impl Subject {
             WILDCARD => Self::Mesh(format!("the entry {kind} for {name}")),
             _ => Self::Service(name.to_owned()),
         };
-        std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str())).map(subject).collect()
+        let names = std::iter::once(entry.name()).chain(linked.map(|service| service.name.as_str()));
+        // A plan replaces the name of a Service by its accounts, and then checks these.
+        names.filter(|name| !service_names::is_service(name)).map(subject).collect()
     }
 
     /// Whether other namespaces than the owner are refused. No earlier version had names outside `default`.

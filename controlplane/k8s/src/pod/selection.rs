@@ -41,7 +41,7 @@ impl ServiceIndex {
 }
 
 /// The port of a pod to which a port of a Service leads; `None` if the pod has no port with the target's name.
-pub(super) fn target(workload: &Workload, port: &ServicePort) -> Option<u16> {
+pub(crate) fn target(workload: &Workload, port: &ServicePort) -> Option<u16> {
     match &port.target_port {
         Some(target) => workload.declared_ports.resolve(target),
         None => Some(port.number),

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 use weft_model::names::namespace::DEFAULT;
 
+use super::preview;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources::notices;
 use crate::controller::Context;
@@ -142,7 +143,13 @@ async fn injection(context: &Context, namespace: &str, mut pod: Object) -> Resul
 }
 
 /// Refuses a resource that is no valid config entry or belongs to another namespace, and warns about settings without effect.
+/// A route only gets warnings.
 pub(super) async fn validate(context: &Context, Review { request }: Review) -> Value {
+    if let Some(route) = preview::ROUTES.into_iter().find(|route| request.kind.kind == route.kind) {
+        let warnings = preview::warnings(context, route, request.object.unwrap_or_default()).await;
+        return reviewed(&request.uid, Ok(json!({"warnings": warnings})));
+    }
+
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind.kind == kind.resource.kind);
     let Some((kind, object)) = kind.zip(request.object) else { return reviewed(&request.uid, Ok(json!({}))) };
 
@@ -156,6 +163,7 @@ pub(super) async fn validate(context: &Context, Review { request }: Review) -> V
         let entry = kind.entry(&object, mirror(&context.settings, &namespace), &Owners::default())?;
         let mut warnings = notices(&entry);
         warnings.extend(check_owners(context, &namespace, Subject::of_entry(&entry)).await?);
+        warnings.extend(preview::warnings(context, kind.resource, object.clone()).await);
         Ok(json!({"warnings": warnings}))
     };
     reviewed(&request.uid, checked.await)

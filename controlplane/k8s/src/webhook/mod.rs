@@ -4,6 +4,7 @@
 mod admission;
 pub(crate) mod login;
 pub(crate) mod node;
+mod preview;
 mod usage;
 
 use std::collections::BTreeMap;

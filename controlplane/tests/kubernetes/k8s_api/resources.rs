@@ -117,3 +117,43 @@ async fn a_fault_of_one_resource_stops_no_other() {
     until_synced(&weft, "serviceintentions to-web", "False NamespaceNotInMesh").await;
     assert!(sh(&weft.command("intention get api web")).await.contains("deny"));
 }
+
+#[tokio::test]
+#[ignore = "needs a cluster: make kubernetes"]
+async fn resources_name_services_and_get_warnings() {
+    let weft = Installation::start("named", "").await;
+    weft.add_service("account").await;
+    weft.add_service("api").await;
+    let denial = |name: &str| {
+        resource(
+            "ServiceIntentions",
+            "a",
+            &format!("{{destination: {{name: {name}}}, sources: [{{name: '*', action: deny}}]}}"),
+        )
+    };
+    let assert_warns = async |yaml: &str, wanted: &str| {
+        let printed = weft.apply(yaml).await;
+        assert!(printed.contains(wanted), "{printed}");
+    };
+
+    // The entry is written before the pod has an address.
+    assert_warns(&denial("svc:api"), "the Service named-apps/api selects no pod with a proxy").await;
+    until_synced(&weft, "serviceintentions a", "True Synced Warning: the Service").await;
+    let mut pod = Installation::pod("account", "a");
+    pod["metadata"]["labels"] = json!({"app": "api", "version": "v1"});
+    let pod = weft.core("POST", "pods", &pod).await.unwrap();
+    let entry = weft.command("config read --kind service-intentions --name account");
+    until_prints(&entry, "deny").await;
+    weft.set_status(pod, "10.1.0.1", true).await;
+    weft.until_instances("account", &["10.1.0.1:8080 passing"]).await;
+
+    assert_warns(&resource("ServiceDefaults", "api", "{protocol: http}"), "run as account, so write svc:api").await;
+    until_synced(&weft, "servicedefaults api", "True Synced Warning: nothing runs as api").await;
+    let subsets = "{name: svc:api, subsets: {a: {labels: {version: v1}}, b: {filter: Service.Meta.version == v1}}}";
+    assert_warns(&resource("ServiceResolver", "api", subsets), "is in the subset b").await;
+    until_synced(&weft, "serviceresolver api", "True Synced Warning: no instance of account is in the subset b").await;
+
+    weft.remove_pod("a").await;
+    until_synced(&weft, "serviceintentions a", "selects no pod").await;
+    assert!(sh(&entry).await.contains("deny"));
+}

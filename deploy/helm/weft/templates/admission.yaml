@@ -59,6 +59,22 @@ webhooks:
       service: {name: {{ $name }}-controller, namespace: {{ quote $.Release.Namespace }}, path: /validate}
     admissionReviewVersions: [v1]
     sideEffects: None
+  # Only warns about a route of a Service that displaces another object, or is overridden by one.
+  - name: routes.{{ $webhook }}.weft.internal
+    namespaceSelector: {{ toJson $selector }}
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    rules:
+      - {apiGroups: [gateway.networking.k8s.io], apiVersions: ["*"], resources: [httproutes, grpcroutes, tcproutes], operations: [CREATE, UPDATE]}
+    matchConditions:
+      - name: has-a-service
+        expression: has(object.spec.parentRefs) && object.spec.parentRefs.exists(parent, parent.kind == "Service")
+      - name: parents-have-changed
+        expression: oldObject == null || !has(oldObject.spec.parentRefs) || object.spec.parentRefs != oldObject.spec.parentRefs
+    clientConfig:
+      service: {name: {{ $name }}-controller, namespace: {{ quote $.Release.Namespace }}, path: /validate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
   {{- end }}
 {{- if and .Values.connectInject.apiGateway.enabled .Values.connectInject.apiGateway.managedGatewayClass.enabled (.Capabilities.APIVersions.Has "gateway.networking.k8s.io/v1") }}
 ---

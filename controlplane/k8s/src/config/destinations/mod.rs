@@ -16,6 +16,7 @@ use weft_model::settings::PROTOCOLS_FROM_PORT_NAMES;
 
 use super::entries::Entries;
 use super::protocols::{Port, Protocols};
+use super::subsets;
 use crate::cluster::Cluster;
 use crate::endpoints::Groups;
 use crate::kubernetes::Key;
@@ -214,7 +215,9 @@ impl<'a> Destinations<'a> {
             if is_whole {
                 backend.start_at = if has_other_routes { Backend::SPLITTER } else { start_at }.to_owned();
             } else if !backend.tags.is_empty() {
-                backend.service_subset = self.subset(entries, service, &backend.service).unwrap_or_default();
+                // Mesh gateways know the pods of a Service only as a subset.
+                backend.service_subset =
+                    subsets::add_for(self.settings, entries, &service.key(), &backend.service).unwrap_or_default();
             }
             merge(&mut all, backend);
         }
@@ -274,16 +277,6 @@ impl<'a> Destinations<'a> {
             datacenter: self.settings.datacenter.clone(),
             ..Backend::default()
         })
-    }
-
-    /// Adds the subset by which mesh gateways know the pods of a Service. `None` if somebody else has the resolver.
-    fn subset(&self, entries: &mut Entries<'_>, service: &Service, name: &str) -> Option<String> {
-        let tag = names::selected_by(&self.settings.cluster, service.namespace(), service.name());
-        let start: String = service.name().chars().take(50).collect();
-        let subset = format!("{start}-{}", names::digest(&tag, 6));
-        let resolver = entries.shared(Kind::ServiceResolver, name).ok()?;
-        resolver["Subsets"][&subset] = json!({"Filter": format!("{tag:?} in Service.Tags")});
-        Some(subset)
     }
 
     /// Checks that proxies can call the endpoints of a Service for a route.
@@ -413,7 +406,7 @@ pub(super) fn represented(settings: &Settings, cluster: &Cluster) -> BTreeMap<Ke
 }
 
 /// The full name in a Service's annotation, if the Service may stand for that mesh service.
-fn represented_by(settings: &Settings, cluster: &Cluster, service: &Service) -> Option<String> {
+pub(super) fn represented_by(settings: &Settings, cluster: &Cluster, service: &Service) -> Option<String> {
     let name = Annotations(service.annotations()).text(annotations::SERVICE)?;
     let is_valid = name.len() <= NAME_MAX && name.contains(char::is_alphanumeric);
     if !is_valid || service.spec.selector.is_some() {

@@ -1,0 +1,57 @@
+//! Subsets that select pods: by their labels, or by a Service. Both are filters on the tags of sidecars. No IO.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
+
+use super::entries::Entries;
+use crate::kubernetes::{Key, Labels};
+use crate::names;
+use crate::settings::Settings;
+
+const LABELS_MAX: usize = 16;
+
+/// The name of the subset with the pods of a Service.
+pub(super) fn name_for(settings: &Settings, service: &Key) -> String {
+    let tag = names::selected_by(&settings.cluster, &service.namespace, &service.name);
+    let start: String = service.name.chars().take(50).collect();
+    format!("{start}-{}", names::digest(&tag, 6))
+}
+
+/// Adds that subset to the resolver of an account, and returns its name. `None` if somebody else has the resolver.
+pub(super) fn add_for(settings: &Settings, entries: &mut Entries<'_>, service: &Key, account: &str) -> Option<String> {
+    let tag = names::selected_by(&settings.cluster, &service.namespace, &service.name);
+    let subset = name_for(settings, service);
+    let resolver = entries.shared(Kind::ServiceResolver, account).ok()?;
+    resolver["Subsets"][&subset] = json!({"Filter": has_tag(&tag)});
+    Some(subset)
+}
+
+/// Replaces `labels` in the subsets of a ServiceResolver by a filter for the pods of these namespaces.
+pub(super) fn labels_to_filters(subsets: &mut Value, cluster: &str, namespaces: &BTreeSet<&str>) -> Result<(), String> {
+    for (name, subset) in subsets.as_object_mut().into_iter().flatten() {
+        let Some(labels) = subset.as_object_mut().and_then(|fields| fields.shift_remove("labels")) else { continue };
+        let labels: Labels = weft_codec::json::from_value(&labels)
+            .ok()
+            .filter(|labels: &Labels| labels.len() <= LABELS_MAX)
+            .ok_or_else(|| format!("spec.subsets.{name}.labels: expected a map of up to {LABELS_MAX} strings"))?;
+
+        let mut conditions = Vec::new();
+        for (key, value) in &labels {
+            let tags = namespaces.iter().map(|namespace| has_tag(&names::label_tag((cluster, namespace), key, value)));
+            conditions.push(format!("({})", tags.collect::<Vec<_>>().join(" or ")));
+        }
+        if let Some(filter) = subset["filter"].as_str()
+            && !filter.trim().is_empty()
+        {
+            conditions.push(format!("({filter})"));
+        }
+        subset["filter"] = json!(conditions.join(" and "));
+    }
+    Ok(())
+}
+
+fn has_tag(tag: &str) -> String {
+    format!("{tag:?} in Service.Tags")
+}
