@@ -10,8 +10,8 @@ use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
 use weft_testkit::{
-    AdsClient, Agent, Backend, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, Scratch, Xds, callee, free_port,
-    grpc_channel, run, until, until_ok,
+    AdsClient, Agent, Backend, BuiltInProxy, Failure, Http1, Mesh, Plan, Protocol, SECOND, Scratch, Xds, callee,
+    free_port, grpc_channel, http2_at_once, run, until, until_ok,
 };
 
 /// Waits until a request without TLS has this result: the status, or `None` if the connection fails.
@@ -79,6 +79,46 @@ async fn envoy_accepts_calls_without_tls_during_a_migration() {
 #[tokio::test]
 async fn wefts_proxy_accepts_calls_without_tls_during_a_migration() {
     a_migration_needs_no_tls(BuiltInProxy::Both).await;
+}
+
+#[tokio::test]
+async fn the_called_proxy_counts_the_requests_of_callers_without_one() {
+    let proxies = [BuiltInProxy::Neither, BuiltInProxy::Both];
+    let cases =
+        proxies.into_iter().flat_map(|own| [requests_are_counted(own, "http"), requests_are_counted(own, "http2")]);
+    futures::future::join_all(cases).await;
+}
+
+async fn requests_are_counted(own: BuiltInProxy, protocol: &str) {
+    let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
+    for entry in [
+        json!({ "Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true }),
+        json!({ "Kind": "service-defaults", "Name": "api", "Protocol": protocol, "MutualTLSMode": "permissive" }),
+    ] {
+        assert_eq!(mesh.agent.send("PUT", "/v1/config?enforced=60s", entry.to_string()).await.status, 200);
+    }
+
+    let call = async || match protocol {
+        "http" => Http1::to(mesh.api.public).get("/").await.unwrap().status,
+        _ => http2_at_once(mesh.api.public, 1, Vec::new()).await.unwrap()[0].status,
+    };
+    for _ in 0..7 {
+        assert_eq!(call().await, 200);
+    }
+    mesh.api.backend.fail(Failure::Status);
+    for _ in 0..3 {
+        assert_eq!(call().await, 503);
+    }
+
+    until_ok(&format!("each request of {protocol} is counted once"), 15 * SECOND, async || {
+        let answer = mesh.agent.get("/v1/weft/edges?to=api").await;
+        let service = &answer["Services"][0];
+        let edges = answer["Edges"].as_array().unwrap();
+        let of_mesh = |field: &str| edges.iter().filter_map(|edge| edge[field].as_u64()).sum::<u64>();
+        let is_exact = service["Requests"] == of_mesh("Requests") + 10 && service["Errors"] == of_mesh("Errors") + 3;
+        if is_exact && service["P50"].is_number() { Ok(()) } else { Err(answer.to_string()) }
+    })
+    .await;
 }
 
 /// Connects to a local port from `127.0.0.HOST`.

@@ -8,10 +8,10 @@ use weft_testkit::{Cluster, Server, run};
 use crate::recorded::{releases, server};
 
 /// The releases whose clusters have no revocation, with the number of their settings that differ from today's.
-const OLDER: [(&str, usize); 3] = [("8182390", 18), ("f6b08cca", 18), ("62000bec", 16)];
+const OLDER: [(&str, usize); 3] = [("8182390", 19), ("f6b08cca", 19), ("62000bec", 17)];
 
 /// The same number for version 0.3.
-const SINCE_0_3: usize = 4;
+const SINCE_0_3: usize = 5;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_names_the_protections_that_it_turns_off_and_adopt_turns_them_on() {

@@ -65,6 +65,8 @@ pub(crate) struct Admission {
     pub(crate) is_permissive: bool,
     /// That holds only for those that the kernel has redirected from the application's port.
     pub(crate) is_own_port_strict: bool,
+    /// This is the chain of a public listener for callers without a proxy.
+    pub(crate) is_plain_text: bool,
     /// A further address of the listener, of IPv6.
     pub(crate) ipv6: Option<SocketAddr>,
     /// The number of open connections that the filter chain may have.
@@ -247,6 +249,7 @@ impl Listener {
             keeps_called_port: metadata(chain.metadata.as_ref(), CALLED_PORT_METADATA).is_some(),
             is_permissive: is_for(chain, "raw_buffer"),
             is_own_port_strict: metadata(chain.metadata.as_ref(), ONLY_REDIRECTED_METADATA).is_some(),
+            is_plain_text: is_for(chain, "raw_buffer") || chain.name == NETWORKS_CHAIN,
             ipv6: further_address(wire)?,
             connections_max,
         };

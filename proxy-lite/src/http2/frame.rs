@@ -66,7 +66,7 @@ pub(super) struct Frame<'a> {
 }
 
 impl Kind {
-    const fn of(byte: u8) -> Self {
+    pub(super) const fn of(byte: u8) -> Self {
         match byte {
             0 => Self::Data,
             1 => Self::Headers,

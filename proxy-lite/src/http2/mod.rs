@@ -8,6 +8,7 @@
 //! ```
 
 mod authority;
+pub(crate) mod exchanges;
 mod frame;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;

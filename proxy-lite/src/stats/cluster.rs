@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use weft_names::detection::{CLOSED, Detected, UNANSWERED};
@@ -39,6 +39,8 @@ pub(crate) struct ClusterStats {
     /// The number of ejections by outlier detection so far, and the ejected endpoints with the end of their ejection.
     ejections: AtomicU64,
     ejected: Mutex<BTreeMap<NetAddr, Instant>>,
+    /// The requests of callers without a proxy, once the application has had such a caller.
+    pub(super) plain: OnceLock<Arc<Self>>,
 }
 
 /// Less frequent events of the connections and requests to a cluster's endpoints.
@@ -97,6 +99,11 @@ const EVENTS: [(UpstreamEvent, &str); 15] = [
 ];
 
 impl ClusterStats {
+    /// The counters for callers without a proxy.
+    pub(crate) fn of_plain_callers(&self) -> &Arc<Self> {
+        self.plain.get_or_init(Arc::default)
+    }
+
     /// Counts an attempt to connect to an endpoint; `is_open`: it succeeded.
     pub(crate) fn connected(&self, is_open: bool) {
         add(if is_open { &self.connections } else { &self.failures }, 1);

@@ -51,6 +51,18 @@ impl Stats {
         Arc::clone(self.clusters.lock().entry(name.to_owned()).or_default())
     }
 
+    /// The statistics of all clusters, and those for callers without a proxy under the name that Envoy's cluster has.
+    fn with_plain_callers(&self) -> Vec<(String, Arc<ClusterStats>)> {
+        let mut all = Vec::new();
+        for (name, cluster) in self.clusters.lock().iter() {
+            all.push((name.clone(), Arc::clone(cluster)));
+            if let Some(plain) = cluster.plain.get() {
+                all.push((format!("{}{name}", weft_names::detection::PLAIN_PREFIX), Arc::clone(plain)));
+            }
+        }
+        all
+    }
+
     pub(crate) fn listener(&self, name: ListenerName) -> Arc<ListenerStats> {
         Arc::clone(self.listeners.lock().entry(name).or_default())
     }
@@ -93,11 +105,11 @@ impl Stats {
         let connected = Value::Gauge(self.connected.load(Ordering::Relaxed));
         metrics.scope("control_plane", "").add("connected_state", connected);
 
-        let clusters = self.clusters.lock().clone();
+        let clusters = self.clusters.lock().len();
         let listeners = self.listeners.lock().clone();
         let updates = self.updates.lock().clone();
         for (kind, scope, name, active_gauge, active) in [
-            (Kind::Cluster, "cluster_manager", "cds", "active_clusters", clusters.len()),
+            (Kind::Cluster, "cluster_manager", "cds", "active_clusters", clusters),
             (Kind::Listener, "listener_manager", "lds", "total_listeners_active", listeners.len()),
         ] {
             let (taken, refused) = updates.get(&kind).copied().unwrap_or_default();
@@ -107,7 +119,7 @@ impl Stats {
             scope.add(active_gauge, Value::Gauge(active as u64));
         }
 
-        for (name, calls) in &clusters {
+        for (name, calls) in &self.with_plain_callers() {
             calls.export(metrics.scope("cluster", name));
         }
         for (name, clients) in &listeners {

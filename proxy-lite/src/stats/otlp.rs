@@ -44,7 +44,7 @@ impl Deltas {
         let mut metrics = vec![metric("server.live".to_owned(), gauge(1, interval))];
 
         let mut before = std::mem::take(&mut self.clusters);
-        let clusters = stats.clusters.lock().clone();
+        let clusters = stats.with_plain_callers();
         let is_reported = |name: &str| cluster_name::is_of_service(name) || name.starts_with("local_app");
         for (name, cluster) in clusters.into_iter().filter(|(name, _)| is_reported(name)) {
             // The counters of a cluster that was removed and added again begin at 0.

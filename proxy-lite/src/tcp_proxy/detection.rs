@@ -258,6 +258,6 @@ impl Request {
 }
 
 /// Whether bytes begin with the frame with which a server of HTTP/2 greets (RFC 9113, 3.4).
-fn is_settings(bytes: &[u8]) -> bool {
+pub(super) fn is_settings(bytes: &[u8]) -> bool {
     matches!(bytes, [0, 0, length, 4, 0, 0, 0, 0, 0, ..] if length % 6 == 0)
 }

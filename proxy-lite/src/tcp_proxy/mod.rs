@@ -3,6 +3,7 @@
 mod addresses;
 mod detection;
 mod outside;
+mod plain_requests;
 mod streams;
 
 use std::cell::Cell;
@@ -27,6 +28,7 @@ use crate::stats::{Active, ListenerStats, WorkerStats};
 use crate::tls::Peer;
 use crate::upstream::{Choice, Client, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
 use detection::Detection;
+use plain_requests::PlainRequests;
 
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
 /// each of them.
@@ -225,6 +227,9 @@ async fn serve_balanced(
                 PoolError::Failed(..) => Flags::UPSTREAM_CONNECTION_FAILURE,
             };
             detection.not_forwarded();
+            if let Some(plain) = PlainRequests::of(live, down, target) {
+                plain.not_forwarded();
+            }
             return log.write(down, &Entry { flags, ..log.entry() });
         }
     };
@@ -239,7 +244,12 @@ async fn serve_balanced(
     // Copy bytes in both directions. Besides RBAC, `until_denied` ends this if the listener is removed, stops
     // forwarding TCP or gains an authorization service.
     let next = tokio::select! {
-        next = detection.forward(down, &mut up.conn, tcp.proxy.idle) => next,
+        next = async {
+            match PlainRequests::of(live, down, target) {
+                Some(plain) => plain.forward(down, &mut up.conn, tcp.proxy.idle).await,
+                None => detection.forward(down, &mut up.conn, tcp.proxy.idle).await,
+            }
+        } => next,
         () = until_denied(current, tcp, log) => {
             tracing::debug!(listener = live.name, "a connection is closed, because RBAC now denies its client");
             Next::Close

@@ -15,6 +15,10 @@ pub const CLOSED: &str = "upstream_cx_closed_at_once";
 /// Before the name of a cluster: the runtime key for the percentage of its detected requests that are tapped.
 pub const TAP_PREFIX: &str = "weft.tap.";
 
+/// Before the name of an application's cluster: the cluster that counts the requests of callers without a proxy. Running
+/// Envoys report it, because it begins like the application's.
+pub const PLAIN_PREFIX: &str = "local_app_plain~";
+
 /// A protocol as its bit in [`GAUGE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detected {

@@ -138,7 +138,7 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         }
     };
     let remote = |(to, sum): (&Callee, &Sum)| {
-        let Callee { service: name, datacenter, peer } = to.clone();
+        let Callee { service: name, datacenter, peer, .. } = to.clone();
         RemoteService { name, datacenter, peer, stats: sum.figures(question, Some(sum.open)) }
     };
     let from_other = |outgoing: &OutgoingEdge| {
@@ -151,7 +151,11 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         servers,
         omitted: answers.iter().map(|answer| answer.omitted).max().unwrap_or(0),
         services: services(question, &answers, &called, heard).into_iter().map(service).collect(),
-        edges: edges.iter().map(|((from, to), sum)| edge(from, to, sum, heard.get(from))).collect(),
+        edges: edges
+            .iter()
+            .filter(|((_, to), _)| !to.is_plain)
+            .map(|((from, to), sum)| edge(from, to, sum, heard.get(from)))
+            .collect(),
         incoming: incoming().map(|(name, outgoing)| (name.clone(), from_other(outgoing))).collect(),
         remote_services: called.iter().filter(|(to, _)| !to.is_local()).map(remote).collect(),
         not_known: gaps(&others),
@@ -179,7 +183,7 @@ fn by_callee<'a>(
     let (forwarded, direct): (Vec<_>, Vec<_>) =
         edges.iter().partition(|((from, _), _)| question.query.incoming.mesh_gateways.contains(*from));
     for ((_, to), sum) in direct {
-        called.entry((*to).clone()).or_default().add(sum);
+        called.entry(Callee { is_plain: false, ..(*to).clone() }).or_default().add(sum);
     }
     for ((_, to), sum) in forwarded {
         let known = called.entry((*to).clone()).or_default();

@@ -61,6 +61,9 @@ impl<'a> Reported<'a> {
     /// Counts a metric. Returns whether edges have no use for it.
     pub(super) fn takes(&mut self, name: &'a str, point: &Point<'_>) -> bool {
         let Some((cluster, stat)) = split(name) else { return false };
+        if cluster.starts_with(detection::PLAIN_PREFIX) {
+            return own_counter(&mut CallCounts::default(), stat).is_some();
+        }
         let is_application = cluster.starts_with("local_app") && !is_of_service(cluster);
         let (Point::Gauge(number) | Point::Sum(number)) = point else { return is_application };
 

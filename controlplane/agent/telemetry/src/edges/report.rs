@@ -37,6 +37,8 @@ pub(super) struct Report {
     pub(super) interval: Option<Duration>,
     /// By the name of the cluster.
     pub(super) clusters: BTreeMap<String, ClusterReport>,
+    /// The requests of callers without a proxy, by the name of the application's cluster.
+    pub(super) plain: BTreeMap<String, ClusterReport>,
     /// The number of metrics that are not about edges.
     pub(super) rejected: i64,
 }
@@ -69,6 +71,10 @@ pub(crate) struct Callee {
     /// Empty for this datacenter and for peers.
     pub(super) datacenter: Datacenter,
     pub(super) peer: String,
+    /// Whether the service reports these calls itself, because their callers have no proxy. They count for the service,
+    /// and answers list no edge for them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_plain: bool,
 }
 
 impl Report {
@@ -77,7 +83,7 @@ impl Report {
         for metric in metrics {
             report.rejected += i64::from(metric.and_then(|(name, point)| report.add(name, &point)).is_none());
         }
-        report.clusters.values_mut().for_each(ClusterReport::count_errors);
+        report.clusters.values_mut().chain(report.plain.values_mut()).for_each(ClusterReport::count_errors);
         report
     }
 
@@ -119,6 +125,11 @@ impl Report {
 
     /// Calls `add` with the cluster and the statistic in the name of a metric. The name of each cluster is parsed only once.
     fn update(&mut self, metric: &str, add: impl FnOnce(&mut ClusterReport, &str) -> Option<()>) -> Option<()> {
+        if let Some(rest) = metric.strip_prefix("cluster.")?.strip_prefix(detection::PLAIN_PREFIX) {
+            let (cluster, stat) = rest.split_once('.')?;
+            return add(self.plain.entry(cluster.to_owned()).or_default(), stat);
+        }
+
         let (cluster, last_label) = metric.strip_prefix("cluster.")?.rsplit_once('.')?;
         if let Some(known) = self.clusters.get_mut(cluster) {
             return add(known, last_label);
@@ -271,7 +282,7 @@ impl Callee {
             Place::Datacenter(name) => (name.into(), String::new()),
             Place::Peer(name) => (Default::default(), name),
         };
-        Some(Self { service, datacenter, peer })
+        Some(Self { service, datacenter, peer, is_plain: false })
     }
 
     /// The subset in the name of one of this service's clusters.
@@ -288,7 +299,7 @@ impl Callee {
     }
 
     pub(super) fn local(service: &ServiceName) -> Self {
-        Self { service: service.clone(), datacenter: Datacenter::default(), peer: String::new() }
+        Self { service: service.clone(), datacenter: Datacenter::default(), peer: String::new(), is_plain: false }
     }
 
     pub(super) fn is_local(&self) -> bool {

@@ -15,10 +15,11 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
 use weft_mesh::call::CallView;
+use weft_mesh::plan::application_cluster;
 use weft_mesh::{Mesh, ProxyId, report_interval};
 use weft_metrics::limits::reports;
 use weft_model::ServiceName;
-use weft_model::catalog::ServiceKind;
+use weft_model::catalog::{self, ServiceKind};
 use weft_model::config_entry::canary::Version;
 use weft_model::intention::Action;
 use weft_model::remembered::Counterpart;
@@ -30,7 +31,7 @@ use weft_xds::authenticator::Authenticator;
 
 use super::counts::Counts;
 use super::otlp::ResourceMetrics;
-use super::report::{self, Callee, Report};
+use super::report::{self, Callee, ClusterReport, Report};
 use super::table::Calls;
 use super::{LocalEdges, failover, outcomes};
 use crate::recorder::Recorder;
@@ -140,12 +141,16 @@ impl Receiver {
             self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval), weft_host::now());
             rejected += report.rejected;
 
-            let (calls, is_in_canary) = self.calls(
+            let plain = std::mem::take(&mut report.plain);
+            let (mut calls, is_in_canary) = self.calls(
                 &view,
                 (&proxy, registration.as_ref().map(|registration| registration.value.kind)),
                 caller,
                 report,
             );
+            if let Some(sidecar) = &registration {
+                add_plain_requests(&mut calls, &sidecar.value, &plain);
+            }
             let is_judged = || is_in_canary || calls.callees.keys().any(|to| view.trial_of(&to.service).is_some());
             interval_ms =
                 registration.and_then(|registration| report_interval::of_proxy(&view, &registration.value, is_judged));
@@ -216,7 +221,7 @@ impl Receiver {
         if kind != Some(ServiceKind::MeshGateway) {
             let used = callees.iter().filter(|(_, (counts, open))| !counts.is_empty() || *open > 0);
             let used = used.map(|(callee, _)| {
-                let Callee { service: name, datacenter, peer } = callee.clone();
+                let Callee { service: name, datacenter, peer, .. } = callee.clone();
                 Counterpart::Service { name, datacenter, peer }
             });
             self.recorder.note_report(&caller, used);
@@ -238,5 +243,31 @@ impl Receiver {
             Calls { proxy, id, caller, interval: report.interval(), next: None, callees, subsets, ports, detected },
             is_in_canary,
         )
+    }
+}
+
+/// Adds the requests that a sidecar has received from callers without a proxy.
+fn add_plain_requests(calls: &mut Calls, sidecar: &catalog::Service, plain: &BTreeMap<String, ClusterReport>) {
+    if plain.is_empty() {
+        return;
+    }
+
+    let callee = Callee { is_plain: true, ..Callee::local(&calls.caller) };
+    let named: Vec<_> = sidecar.ports.iter().filter(|port| !port.default).map(|port| port.name.as_str()).collect();
+    for port in named.iter().copied().chain([""]) {
+        let Some(cluster) = plain.get(&application_cluster(sidecar, port)) else { continue };
+        if cluster.counts.is_empty() && cluster.open == 0 {
+            continue;
+        }
+
+        let (counts, open) = calls.callees.entry(callee.clone()).or_default();
+        *counts += &cluster.counts;
+        *open = open.saturating_add(cluster.open);
+        if !named.is_empty() {
+            calls.ports.insert((callee.clone(), port.to_owned()), cluster.counts);
+        }
+        for protocol in report::detected(cluster.detected) {
+            calls.detected.push((callee.clone(), (port.to_owned(), protocol)));
+        }
     }
 }

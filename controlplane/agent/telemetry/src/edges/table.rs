@@ -138,6 +138,9 @@ pub(super) struct Question {
     /// Selects only the edges to this other datacenter, whose services then have trends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) datacenter: Option<Datacenter>,
+    /// Whether to include callers without a proxy. An older server would take their requests for a service's calls to itself.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) with_plain: bool,
 }
 
 /// The requests to each local service, by the beginning of the step.
@@ -189,7 +192,8 @@ impl Question {
     pub(super) fn new(query: EdgeQuery, now: Timestamp) -> Self {
         let step = if is_fine(&query) { FINE.step } else { COARSE.step };
         let start = floor(now.minus(query.window).seconds(), step);
-        Self { query, now, start, step, callers: BTreeSet::new(), datacenter: None }
+        let with_plain = query.from.is_none();
+        Self { query, now, start, step, callers: BTreeSet::new(), datacenter: None, with_plain }
     }
 
     /// A question with steps so long that a trend has about [`TREND_POINTS`].
@@ -210,6 +214,7 @@ impl Question {
         // The names of a peer's services mean nothing to ACL rules.
         (query.may_read(from) || to.peer.is_empty() && query.may_read(&to.service))
             && (is(&query.service, from) || is(&query.service, &to.service))
+            && (self.with_plain || !to.is_plain)
             && is(&query.from, from)
             && is(&query.to, &to.service)
             && self.datacenter.as_ref().is_none_or(|wanted| *wanted == to.datacenter)
@@ -405,12 +410,13 @@ impl Table {
         let names = [old, new].into_iter().filter_map(|version| self.called_by.get(&version.service)).flatten();
         let names: BTreeSet<_> = names.collect();
         for caller in names.into_iter().filter_map(|name| self.callers.get(name)) {
-            let edges = caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty());
+            let edges =
+                caller.edges.iter().filter(|(to, _)| to.service == new.service && to.peer.is_empty() && !to.is_plain);
             let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
             known.last_call = known.last_call.max(last_calls.max());
 
             let is_version = |(to, _): &(Callee, u64)| {
-                to.peer.is_empty() && [old, new].iter().any(|version| version.service == to.service)
+                to.peer.is_empty() && !to.is_plain && [old, new].iter().any(|version| version.service == to.service)
             };
             for (proxy, report) in &caller.proxies {
                 if report.valid_until >= now && report.open.iter().any(is_version) {

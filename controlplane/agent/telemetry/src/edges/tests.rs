@@ -82,7 +82,7 @@ fn the_name_of_a_cluster_tells_the_called_service() {
         ("_admin~_.passthrough~api.default.east.external", ("passthrough~api", "", "east")),
         ("api.default.dc1.external", ("api", "", "dc1")),
     ] {
-        let Callee { service, datacenter, peer } = callee(cluster);
+        let Callee { service, datacenter, peer, .. } = callee(cluster);
         assert_eq!((service.as_str(), datacenter.as_str(), peer.as_str()), wanted, "{cluster}");
     }
 }
@@ -374,4 +374,20 @@ fn the_calls_to_a_subset_or_port_in_a_namespace_count_for_its_service() {
         let callee = Callee::in_state(&format!("{labels}.shop.dc1.internal.1-2.consul"), &mesh, &view).unwrap();
         assert_eq!(callee.service, "shop/api", "{labels}");
     }
+}
+
+#[test]
+fn callers_without_a_proxy_count_for_the_service_and_are_no_edge() {
+    let mut own = calls("api", ["api".to_owned()], 30, 1.0);
+    own.callees = own.callees.into_iter().map(|(to, counts)| (Callee { is_plain: true, ..to }, counts)).collect();
+    let mut tables = [Table::new(at(0))];
+    tables[0].record(own, at(5));
+    tables[0].record(to_api(7, 1.0), at(5));
+
+    let all = summary(&mut tables, last(60), 6);
+    assert_eq!((all.services[0].stats.requests, all.edges.len()), (37, 1));
+    assert_eq!(summary(&mut tables, EdgeQuery { from: Some("api".into()), ..last(60) }, 6).total.requests, 0);
+
+    let of_older_server = Question { with_plain: false, ..Question::new(last(60), at(6)) };
+    assert_eq!(tables[0].summary(&of_older_server).edges.len(), 1);
 }

@@ -257,6 +257,22 @@ table! {
         protection: None,
     };
 
+    COUNT_PLAIN_REQUESTS: bool = Setting {
+        about: About {
+            key: "count_plain_requests",
+            scope: Scope::Sidecar,
+            summary: "Envoy counts the requests of callers without a proxy, as the built-in proxy always does.",
+            page: "observability.md#callers-without-a-proxy",
+            adoption: Adoption::Caution(
+                "Envoy closes its open plaintext connections to HTTP ports, and forwards new ones as HTTP instead of TCP.",
+            ),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_4, true)],
+        consul_default: Some(false),
+        protection: None,
+    };
+
     ALLOW_LONG_RESPONSES: bool = Setting {
         about: About {
             key: "allow_long_responses",

@@ -11,6 +11,7 @@ use weft_model::catalog::{
 use weft_model::config_entry::MutualTlsMode;
 use weft_model::config_entry::Protocol;
 use weft_model::registration::transparent::{DEFAULTS_META, MachineFault};
+use weft_model::settings::COUNT_PLAIN_REQUESTS;
 use weft_names::Network;
 use weft_state::StateView;
 
@@ -63,6 +64,8 @@ pub struct Inbound {
     pub keeps_called_port: bool,
     /// Whether the listener tells Envoy's cluster the address of the caller; see [`Source::Caller`].
     pub passes_caller: bool,
+    /// The application, if Envoy forwards the requests of callers without TLS as HTTP, in order to count them.
+    pub plain_requests: Option<Arc<LocalApp>>,
     /// Whether the proxy verifies JWTs; their providers are a resource of their own.
     pub has_tokens: bool,
     /// Whether the number of requests is limited; the limits are a resource of their own.
@@ -207,9 +210,24 @@ fn add_listener(
     // an unmodified listener: the name of a user-defined filter chain would not change with a revocation.
     let is_unmodified = custom_listener.is_none() && listeners.extensions.patches.is_empty();
     inbound.has_separate_callers = is_unmodified && inbound.form.separates_callers(inbound.protocol);
+    if is_unmodified
+        && custom_cluster.is_none()
+        && can_count_plain_requests(&inbound, &app)
+        && view.resolve_for(&COUNT_PLAIN_REQUESTS, &proxy.config).value
+    {
+        inbound.plain_requests = Some(Arc::new(app.clone()));
+    }
 
     plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), custom_listener));
     plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), custom_cluster));
+}
+
+/// Envoy counts these requests behind an internal listener and in a second cluster. That would hide the caller's address
+/// from the application, and double its connection limit.
+fn can_count_plain_requests(inbound: &Inbound, app: &LocalApp) -> bool {
+    let has_plain_callers = inbound.is_permissive || !inbound.networks.is_empty();
+    let needs_own_cluster = inbound.passes_caller || app.proxy_header.is_some() || app.max_connections.is_some();
+    inbound.form == ListenerForm::Handshaking && inbound.protocol.is_http() && has_plain_callers && !needs_own_cluster
 }
 
 /// Reads the addresses, the protocol and the limits of one port of a sidecar. Returns its public listener without
@@ -476,6 +494,7 @@ fn listener(
         networks: BTreeSet::new(),
         keeps_called_port: false,
         passes_caller: false,
+        plain_requests: None,
         has_tokens: false,
         has_rate_limits: false,
         has_authorizer: false,

@@ -32,6 +32,7 @@ const RELEASED_DEFAULTS: &str = r#"
     use_remembered_edges false false false true
     limit_log_files false false false true
     grpc_method_metrics true true true false
+    count_plain_requests false false false true
     allow_long_responses false false true true
     connect_retries false false true true
     keep_promoted_canaries false false true true

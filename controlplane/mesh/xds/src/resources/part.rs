@@ -131,7 +131,8 @@ fn public_listener(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Buil
 
     let of_memory = authorization.revoked.memory_notice(inbound);
     let notices = settings.notices.iter().chain(&authorization.notices).cloned().chain(of_memory).collect();
-    Built { notices, ..Built::of(std::iter::once(listener).chain(routes).chain(callers)) }
+    let counting = super::filter::plain_requests::resources(inbound);
+    Built { notices, ..Built::of(std::iter::once(listener).chain(routes).chain(callers).chain(counting)) }
 }
 
 /// Builds the cluster for a target with instances whose address is a host name.

@@ -251,7 +251,7 @@ fn escaped_slashes(action: EscapedSlashes) -> PathWithEscapedSlashesAction {
     }
 }
 
-fn drop_headers(more: Option<&str>) -> TypedExtensionConfig {
+pub(super) fn drop_headers(more: Option<&str>) -> TypedExtensionConfig {
     let remove = |name: &&str| HeaderMutation { action: Some(header_mutation::Action::Remove((*name).to_owned())) };
     let mutations = NOT_FROM_CALLERS.iter().chain(&more).map(remove).collect();
     TypedExtensionConfig {

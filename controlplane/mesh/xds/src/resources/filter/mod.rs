@@ -13,6 +13,7 @@ pub(super) mod grpc_web;
 mod hcm;
 pub(super) mod jwt_authn;
 pub(super) mod local_ratelimit;
+pub(super) mod plain_requests;
 pub(super) mod ratelimit;
 pub(super) mod rbac;
 pub(super) mod router;
@@ -137,7 +138,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
 
 /// The network filters of the public listener for connections without TLS.
 pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
-    let proxy = tcp_proxy::inbound(spec, &[], settings);
+    let proxy = plain_requests::forwarding(spec, settings);
     let proxy = if spec.form.reports_plain_callers() { agent_log::with_plain_callers(proxy, spec.form) } else { proxy };
     let proxy = network(tcp_proxy::NAME, any(&proxy));
     spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
@@ -145,7 +146,7 @@ pub(super) fn plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
 
 /// Like [`plain_text`], without the reports to the agent.
 pub(super) fn unreported_plain_text(spec: &Inbound, settings: &Settings) -> Vec<Filter> {
-    let proxy = network(tcp_proxy::NAME, any(&tcp_proxy::inbound(spec, &[], settings)));
+    let proxy = network(tcp_proxy::NAME, any(&plain_requests::forwarding(spec, settings)));
     spec.passes_caller.then(application::pass_caller).into_iter().chain([proxy]).collect()
 }
 
