@@ -55,6 +55,10 @@ is_in_mesh() { until_ok guest 'weft transparent status'; until_ok mesh_works; }
 
 # firewall-cmd gives up too early for an emulated processor: firewalld call|get-property NAME
 firewalld() { guest "busctl --timeout 600 $1 org.fedoraproject.FirewallD1 /org/fedoraproject/FirewallD1 org.fedoraproject.FirewallD1 $2"; }
+add_rich_rule() {
+    local name=org.fedoraproject.FirewallD1
+    guest "busctl --quiet --timeout 600 call $name /${name//.//} $name.zone addRichRule ssi public 'rule family=ipv4 $1' 0"
+}
 firewalld_runs() { prints RUNNING firewalld get-property state; }
 
 hide_module() { guest "echo 'install $1 /bin/false' >/etc/modprobe.d/hidden.conf"; }
@@ -228,6 +232,9 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
     until_ok firewalld_runs
     until_ok prints 'lacks .*nft_dup_ipv4' guest 'weft transparent status'
     until_ok prints 'machine-fault' weft lint
+    # The firewall now sees the sidecar's port, which it has not admitted so far.
+    fails curl -sf -m 5 127.0.0.1:5000
+    add_rich_rule 'source address=10.80.0.1 port port=21000 protocol=tcp accept'
     until_ok mesh_works
     is_refused 10.80.0.5
     fails calls_outside
@@ -239,6 +246,7 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
     set_mode strict
 
     restore_module
+    firewalld call reload
     is_in_mesh
     keep_worker_running
     until_ok weft verify
