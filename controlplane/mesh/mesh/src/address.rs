@@ -34,6 +34,12 @@ impl From<BindError> for String {
 }
 
 impl Bind {
+    /// Whether the address is one of IPv6.
+    #[must_use]
+    pub const fn is_ipv6(&self) -> bool {
+        matches!(self, Self::Tcp { ip: IpAddr::V6(_), .. })
+    }
+
     /// Parses the address on which a proxy's listener accepts connections.
     ///
     /// # Errors

@@ -254,6 +254,10 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
 
 envoy_compiles_lua_in_the_unit() {
     configure 'Kind = "service-defaults" Name = "api" Protocol = "http"'
+    # The guest still lacks IPv6, so Envoy would reject any resource with these networks.
+    weft intention create --network fd80::5 api >/dev/null
+    configure 'Kind = "service-defaults" Name = "far" Destination { Addresses = ["fd81::/64"] Ports = [80] Direct = true }'
+    weft intention create worker far >/dev/null
     guest 'echo proxy = \"envoy\" >>/etc/weft-transparent.hcl && systemctl restart weft-transparent'
     until_ok prints '^server: envoy' curl -si -m 20 127.0.0.1:5000
     is_in_mesh

@@ -28,6 +28,8 @@ pub struct LocalApp {
     pub source: Source,
     /// The address at which Envoy reaches the application with [`Source::Caller`]; `None`: the kernel chooses one.
     pub own_address: Option<IpAddr>,
+    /// See [`Inbound::accepts_ipv6`](super::Inbound::accepts_ipv6).
+    pub has_ipv6_callers: bool,
     pub is_for_built_in_proxy: bool,
     /// The header of the PROXY protocol with which each connection begins.
     pub proxy_header: Option<ProxyProtocol>,
@@ -63,6 +65,7 @@ impl LocalApp {
             keeps_header_case: false,
             source: Source::Localhost,
             own_address: None,
+            has_ipv6_callers: false,
             is_for_built_in_proxy: false,
             proxy_header: None,
         }

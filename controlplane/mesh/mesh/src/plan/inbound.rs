@@ -117,6 +117,13 @@ pub struct UnusedFilters {
 }
 
 impl Inbound {
+    /// Whether callers can connect over IPv6. If not, the resources must name no such address, because Envoy rejects them
+    /// on a kernel without IPv6.
+    #[must_use]
+    pub const fn accepts_ipv6(&self) -> bool {
+        self.has_ipv6 || self.bind.is_ipv6()
+    }
+
     /// The name of the cluster that gets the allowed calls.
     #[must_use]
     pub fn cluster(&self) -> String {
@@ -203,6 +210,7 @@ fn add_listener(
         plan.notice(&about, "network-intentions have no effect with envoy_public_listener_json".to_owned());
     }
 
+    let app = LocalApp { has_ipv6_callers: inbound.accepts_ipv6(), ..app };
     let app = app.of_sidecar(view, service, proxy, inbound.form, custom_listener.is_none());
     inbound.passes_caller = app.source == Source::Caller && !app.is_for_built_in_proxy;
     inbound.is_own_port_strict = service.meta.contains_key(DEFAULTS_META) && app.is_called_on_loopback();

@@ -17,6 +17,7 @@ use weft_model::names::WILDCARD;
 use weft_model::replication::Origin;
 use weft_model::settings::{Destinations, Networks, TRANSPARENT_DESTINATIONS, TRANSPARENT_NETWORKS};
 use weft_model::{ServiceName, Topic, TransparentTopic};
+use weft_names::Network;
 use weft_names::on_demand::ADDRESSES_MAX;
 use weft_names::outside::Rules;
 use weft_state::{MeshDestination, Sidecar, StateView};
@@ -395,6 +396,13 @@ impl Passthrough {
 }
 
 impl TransparentListener {
+    /// Whether connections to a network can reach the listener. Envoy must get no others, because it rejects IPv6 networks
+    /// on a kernel without IPv6.
+    #[must_use]
+    pub fn can_receive(&self, network: &Network) -> bool {
+        self.has_ipv6 || network.address().is_ipv4()
+    }
+
     /// Where the default chain leads. An earlier version of the built-in proxy knows no rules, so any deny closes that chain.
     #[must_use]
     pub fn others(&self) -> Passthrough {

@@ -79,18 +79,19 @@ pub(super) fn with_source(name: &str, app: &LocalApp) -> Cluster {
             Cluster { metadata: Some(marked(CALLER_METADATA)), ..cluster }
         }
         (Source::Proxy, _) => Cluster { upstream_bind_config: Some(bound(OF_PROXY.into(), &[])), ..cluster },
-        (Source::Caller, Local::Tcp { port, .. }) => to_caller(cluster, app.own_address, *port),
+        (Source::Caller, Local::Tcp { port, .. }) => to_caller(cluster, app, *port),
     }
 }
 
 /// The cluster that connects to this port at the address from [`pass_caller`].
-fn to_caller(cluster: Cluster, own: Option<IpAddr>, port: u16) -> Cluster {
-    let source = |any: IpAddr| own.filter(|ip| ip.is_ipv4() == any.is_ipv4()).unwrap_or(any);
+fn to_caller(cluster: Cluster, app: &LocalApp, port: u16) -> Cluster {
+    let source = |any: IpAddr| app.own_address.filter(|ip| ip.is_ipv4() == any.is_ipv4()).unwrap_or(any);
     let of_ipv4 = bound(source(Ipv4Addr::UNSPECIFIED.into()), &[(IP_TTL, HOP_LIMIT), (IP_MINTTL, REPLY_HOP_LIMIT)]);
     let options = [(IPV6_UNICAST_HOPS, HOP_LIMIT), (IPV6_MINHOPCOUNT, REPLY_HOP_LIMIT)];
     let of_ipv6 = bound(source(Ipv6Addr::UNSPECIFIED.into()), &options);
     let socket_options = Some(SocketOptionsOverride { socket_options: of_ipv6.socket_options });
-    let extra_source_addresses = vec![ExtraSourceAddress { address: of_ipv6.source_address, socket_options }];
+    let extra_source = ExtraSourceAddress { address: of_ipv6.source_address, socket_options };
+    let extra_source_addresses = if app.has_ipv6_callers { vec![extra_source] } else { Vec::new() };
     let at_port = OriginalDstLbConfig { upstream_port_override: Some(uint(port.into())), ..Default::default() };
     Cluster {
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into())),

@@ -210,9 +210,11 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) ->
     // Accept connections only from these sources and from loopback addresses.
     if let Some(sources) = &exposed.sources {
         let range = |ip: &str, length| CidrRange { address_prefix: ip.to_owned(), prefix_len: Some(uint(length)) };
-        let host_ranges = sources.iter().filter(|ip| !ip.is_loopback());
+        let host_ranges = sources.iter().filter(|ip| !ip.is_loopback() && (ip.is_ipv4() || exposed.bind.is_ipv6()));
         let host_ranges = host_ranges.map(|ip| range(&ip.to_string(), IpNet::from(*ip).prefix_len().into()));
-        let source_prefix_ranges = host_ranges.chain([range("127.0.0.0", 8), range("::1", 128)]).collect();
+        // Envoy rejects IPv6 ranges on a kernel without IPv6.
+        let ipv6_loopback = exposed.bind.is_ipv6().then(|| range("::1", 128));
+        let source_prefix_ranges = host_ranges.chain([range("127.0.0.0", 8)]).chain(ipv6_loopback).collect();
         let source_match = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
         for chain in &mut listener.filter_chains {
             chain.filter_chain_match = Some(source_match.clone());

@@ -77,10 +77,12 @@ pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings
 
         // Envoy sends unknown addresses to a chain that asks for a cluster, which leads to a copy of the listener.
         Coverage::Asked { networks, asked } => {
+            let networks: BTreeSet<Network> =
+                networks.iter().copied().filter(|network| spec.can_receive(network)).collect();
             if !networks.is_empty()
                 && let Some(matcher) = &mut listener.filter_chain_matcher
             {
-                matcher.on_no_match = Some(Box::new(unknown(spec, networks, asked, matcher.on_no_match.take())));
+                matcher.on_no_match = Some(Box::new(unknown(spec, &networks, asked, matcher.on_no_match.take())));
             }
             resources.push(Resource::of(&internal(listener.clone())));
             resources.extend(asked.iter().copied().map(cluster));

@@ -37,7 +37,7 @@ fn add_chain_per_network(listener: &mut Listener, inbound: &Inbound, settings: &
     let selection = listener.filter_chain_matcher.as_mut().and_then(|selection| selection.matcher_type.as_mut());
     let Some(MatcherType::MatcherList(list)) = selection else { return };
 
-    for network in &inbound.networks {
+    for network in inbound.networks.iter().filter(|network| network.address().is_ipv4() || inbound.accepts_ipv6()) {
         let name = format!("from {network}");
         let range = Ip { cidr_ranges: vec![matcher::cidr_range(network)], stat_prefix: "source_networks".to_owned() };
         list.matchers.push(FieldMatcher {

@@ -129,7 +129,8 @@ fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
 /// Selects the filter chain by the called address. Unlike the `filter_chain_match` of the chains, this finds the chain
 /// for all ports of an address also if another address has a chain for the same port.
 fn by_address(spec: &TransparentListener) -> Matcher {
-    let networks = spec.networks();
+    let mut networks = spec.networks();
+    networks.retain(|chain| chain.network.is_none_or(|network| spec.can_receive(&network)));
     let others = |address| by_outside_port(spec, &networks, address);
 
     // Envoy does not return to the outer matcher if an address has chains for other ports.

@@ -18,4 +18,5 @@ mod revocations;
 mod revoked;
 mod scale;
 mod unused_filters;
+mod without_ipv6;
 pub(crate) mod world;
