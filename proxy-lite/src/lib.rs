@@ -56,6 +56,6 @@ pub use hot_restart::{Predecessor, Sockets, inherited_sockets, pack_sockets};
 pub use http2::{AuthorityRewriter, RewriteError};
 pub use prober::Prober;
 pub use refresh::{ReportedFaults, WatchedSecret};
-pub use run::{Settings, raise_file_limit, run};
+pub use run::{FRESH_START_VARIABLE, Settings, raise_file_limit, run};
 pub use state::{Saved, StateDir, StateFileError};
 pub use upstream::bound_source::default_source;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 use tonic::transport::Channel;
 use weft_base::backoff::Backoff;
 use weft_names::holder::REVOKED_LIST_FEATURE;
@@ -43,10 +43,21 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 /// The pause before the next attempt to bind the address of a listener, after an attempt has failed.
 const LISTEN_AGAIN: Duration = Duration::from_secs(1);
 
+/// How long a proxy with a [`Fallback`] waits for its listeners.
+const FRESH_START_MAX: Duration = Duration::from_secs(3);
+
+/// A saved configuration that is used only if the control plane sends none.
+struct Fallback {
+    session: Session,
+    /// Its receivers learn when the fallback is discarded.
+    kept: watch::Sender<()>,
+}
+
 pub(crate) struct Proxy {
     node: Node,
     threads: Threads,
     session: Session,
+    fallback: Option<Fallback>,
     pub(crate) demand: Arc<Demand>,
     /// The certificate for this proxy's own private key. `None`: none is issued yet, or the control plane makes the
     /// keys.
@@ -93,6 +104,7 @@ impl Proxy {
             demand,
             node,
             session: Session::default(),
+            fallback: None,
             credentials: None,
             store,
             identities: Identities::default(),
@@ -116,8 +128,23 @@ impl Proxy {
     /// Starts with the configuration and the certificate that the last proxy process has saved to disk.
     pub(crate) async fn restore(&mut self) {
         let Some(restored) = self.store.restore() else { return };
-        self.session = restored.session;
         self.credentials = restored.credentials;
+        self.resume(restored.session).await;
+    }
+
+    /// Like [`Self::restore`], but the configuration is only a [`Fallback`].
+    pub(crate) fn restore_as_fallback(&mut self) {
+        let Some(restored) = self.store.restore() else { return };
+        self.credentials = restored.credentials;
+        self.session = Session::with_messages();
+        if !restored.session.resources.listeners.is_empty() {
+            tracing::info!("that configuration is used only if the control plane does not answer");
+            self.fallback = Some(Fallback { session: restored.session, kept: watch::Sender::new(()) });
+        }
+    }
+
+    async fn resume(&mut self, saved: Session) {
+        self.session = saved;
         self.refresh.files.load(&mut self.session.resources);
         self.apply_config(None).await;
     }
@@ -174,7 +201,19 @@ impl Proxy {
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX).with_jitter(0.5, 1.0);
         for address in control_plane.addresses.iter().cycle() {
             let begun = Instant::now();
-            let ended = self.stream(control_plane, address).await;
+            let kept = self.fallback.as_ref().map(|fallback| fallback.kept.subscribe());
+            let is_late = async {
+                let Some(mut kept) = kept else { return false };
+                timeout(FRESH_START_MAX, kept.changed()).await.is_err()
+            };
+            let ended = tokio::select! {
+                ended = self.stream(control_plane, address) => ended,
+                true = is_late => Err(anyhow::anyhow!("it has sent no listeners in time")),
+            };
+            if let Some(fallback) = self.fallback.take() {
+                self.resume(fallback.session).await;
+            }
+
             self.session.attempts += 1;
             self.stats.control_plane(false);
             self.connected.send_replace(None);
@@ -259,6 +298,7 @@ impl Proxy {
                     let kind = Kind::of(&received.type_url);
                     // A gateway without a config entry has no listeners, and still counts as ready.
                     if kind == Some(Kind::Listener) {
+                        self.fallback = None;
                         self.session.resources.may_lack_listeners = self.refresh.is_for_gateway() && received.faults.is_empty();
                     }
                     // A secret whose files cannot be used adds a fault, which makes the reply a NACK.

@@ -39,6 +39,10 @@ const ACCEPTING_MAX: Duration = Duration::from_secs(4);
 /// A proxy takes part in three failing hot restarts within this time.
 const FAILURES_WINDOW: Duration = Duration::from_secs(60);
 
+/// With this environment variable, a proxy uses its saved configuration only if the control plane does not answer. That is for
+/// a container, whose neighbours may have other addresses than at its last start.
+pub const FRESH_START_VARIABLE: &str = "WEFT_FRESH_START";
+
 /// The settings of a proxy.
 pub struct Settings {
     /// The xDS node that identifies the proxy.
@@ -117,8 +121,12 @@ pub async fn run(settings: Settings, stop: impl Future<Output = ()>) -> anyhow::
     let interface = interface.serve(tokio::net::TcpListener::from_std(admin.try_clone()?)?);
     let interface = AbortOnDropHandle::new(weft_tasks::spawn(interface));
 
-    // Start from the saved configuration, if there is one, without waiting for the control plane.
-    proxy.restore().await;
+    if predecessor.is_none() && std::env::var_os(FRESH_START_VARIABLE).is_some() {
+        proxy.restore_as_fallback();
+    } else {
+        // Start from the saved configuration, if there is one, without waiting for the control plane.
+        proxy.restore().await;
+    }
     let replaced = async {
         // Normal operation: this follows the control plane until a hot restart replaces the process.
         until_replaced(&mut proxy, &control_plane, state_dir.as_deref(), admin.into()).await;

@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use tokio::process::{Child, Command};
-use weft_proxy_lite::Prober;
+use weft_proxy_lite::{FRESH_START_VARIABLE, Prober};
 
 use super::namespace::Namespace;
 use super::registered::Sidecar;
@@ -102,6 +102,9 @@ impl Machine {
         command.uid(self.state.proxy_user(id)).gid(self.state.users.proxy_group);
         command.env("STATE_DIRECTORY", self.state.proxy_dir(id));
         command.env(Prober::OPEN_FILE_VARIABLE, self.state.open_file(id));
+        if self.state.containers.instances.contains_key(id) {
+            command.env(FRESH_START_VARIABLE, "1");
+        }
         command.env_remove("NOTIFY_SOCKET").env_remove(crate::supervisor::FORMER);
 
         let namespace = match self.state.registered.sidecars.iter().find(|sidecar| sidecar.id == id) {

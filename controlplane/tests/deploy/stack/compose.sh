@@ -82,6 +82,16 @@ until_ok prints '^web 10.80.0.10' stranger app-1:8080
 start_times "in the mesh"
 [ -z "${ONLY_START_TIMES:-}" ] || exit 0
 
+# The saved configuration of worker has db at the address that another container takes now.
+docker app-1 stop shop_worker_1 shop_db_1 >/dev/null
+for name in filler-1 filler-2; do docker app-1 run -d --name $name --network shop_default shop sleep 1d >/dev/null; done
+rm "$work/app-1/root/srv/log/first"
+docker app-1 start shop_db_1 shop_worker_1 >/dev/null
+until_ok test -s "$work/app-1/root/srv/log/first"
+prints '^db ' cat "$work/app-1/root/srv/log/first"
+docker app-1 rm -f filler-1 filler-2 >/dev/null
+say "the first call of a container reaches a neighbour that has just started at another address"
+
 admin "echo 'Kind = \"mesh\" Outside = \"deny\"' | weft config write -" >/dev/null
 for host in app-1 app-2; do
     until_ok fails call $host intruder 10.80.0.10:7000
