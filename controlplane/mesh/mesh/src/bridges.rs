@@ -13,11 +13,15 @@ use weft_state::StateView;
 use crate::ProxyId;
 use crate::endpoints::{Endpoint, Endpoints};
 
+/// The key in the metadata of a sidecar whose container has only internal networks, so that it reaches only its neighbours.
+pub const INTERNAL_META: &str = "weft-container-internal";
+
 /// The bridge networks of a calling container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bridges {
-    node: NodeName,
+    pub node: NodeName,
     networks: BTreeSet<Network>,
+    pub are_internal: bool,
 }
 
 /// A healthy container among the instances of a target.
@@ -37,8 +41,9 @@ impl Bridges {
     /// `None` unless the proxy is the sidecar of a container.
     #[must_use]
     pub fn of(view: &StateView<'_>, proxy: &ProxyId) -> Option<Self> {
-        let places = ContainerPlaces::of(&view.own_service(&proxy.node, &proxy.id)?.value)?;
-        Some(Self { node: proxy.node.clone(), networks: places.networks() })
+        let sidecar = view.own_service(&proxy.node, &proxy.id)?.value;
+        let networks = ContainerPlaces::of(&sidecar)?.networks();
+        Some(Self { node: proxy.node.clone(), networks, are_internal: sidecar.meta.contains_key(INTERNAL_META) })
     }
 
     /// Where the caller reaches a public listener of another container; `None` unless they share a network.
@@ -58,6 +63,10 @@ impl Endpoints {
     pub fn seen_from(&self, bridges: Option<&Bridges>) -> Cow<'_, Self> {
         let mut seen = Cow::Borrowed(self);
         let Some(bridges) = bridges else { return seen };
+        if bridges.are_internal {
+            seen.to_mut().list.clear();
+            seen.to_mut().names.clear();
+        }
 
         for container in &self.containers {
             let Some(socket) = bridges.reach(&container.node, &container.places, container.listener) else { continue };

@@ -38,6 +38,13 @@ until_ok works
 for host in server server-2; do fails call $host intruder db:5000; done
 until_ok admin "$(page verify)"
 until_ok admin_2 "$(page verify)"
+admin 'weft intention create job db' >/dev/null
+until_ok prints 'job → db: the caller has only internal networks' admin "$(page verify)"
+admin 'weft intention delete job db; weft operator policy set-default allow' >/dev/null
+until_ok prints '^db ' call server-2 intruder db:5000
+until_ok admin "$(page verify)"
+until_ok admin_2 "$(page verify)"
+admin 'weft operator policy set-default deny' >/dev/null
 say "projects on servers move in with the operator's token, and weft verify agrees"
 
 write 'Kind = "service-resolver" Name = "db" Redirect { Datacenter = "dc2" }'
@@ -75,6 +82,7 @@ say "containers that are newer than a restored snapshot register again, and enab
 in_image gateway-1 serve outside 7000
 on server sh -ec 'systemd-run --quiet python3 /srv/resolver.py 10.80.0.12; echo "nameserver 127.0.0.53" >/etc/resolv.conf'
 write 'Kind = "service-defaults" Name = "pay" Destination { Addresses = ["pay.example"] Ports = [7000] Direct = true }'
+write 'Kind = "mesh" Outside = "deny"'
 admin 'weft intention create worker pay' >/dev/null
 docker server restart shop_worker_1 >/dev/null
 docker server exec shop_worker_1 sh -c 'echo "10.80.0.13 pay.example" >>/etc/hosts'

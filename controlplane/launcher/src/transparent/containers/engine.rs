@@ -49,6 +49,8 @@ pub struct Container {
     pub pid: u32,
     /// Whether its image has all of its Compose labels, so that Compose has not started it.
     pub has_inherited_project: bool,
+    /// Whether all of its networks are internal ones, which have no way out.
+    pub is_internal: bool,
     pub netns: Option<PathBuf>,
     pub exposed_ports: BTreeSet<u16>,
     pub unsupported: Option<Unsupported>,
@@ -297,6 +299,7 @@ impl Container {
             published: all_published.into_iter().collect(),
             condition,
             pid: state.pid,
+            is_internal: has_only_internal_networks(&inspection, networks),
             netns: (!settings.sandbox_key.is_empty()).then(|| PathBuf::from(&settings.sandbox_key)),
             exposed_ports,
             unsupported: self.unsupported.or_else(|| unsupported(&inspection, networks)),
@@ -325,6 +328,11 @@ fn has_other_users(pid: u32) -> bool {
 
 fn published(address: &str, host_port: u16, port: u16) -> Published {
     Published { address: address.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified()), host_port, port }
+}
+
+fn has_only_internal_networks(inspection: &Inspection, networks: &[Network]) -> bool {
+    let Some(joined) = &inspection.network_settings.networks else { return false };
+    joined.keys().all(|name| networks.iter().any(|network| network.internal && network.name == *name))
 }
 
 fn unsupported(inspection: &Inspection, networks: &[Network]) -> Option<Unsupported> {

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
+use weft_mesh::bridges::INTERNAL_META;
 use weft_mesh::endpoints::OUTBOUND_ONLY;
 use weft_model::ServiceName;
 use weft_model::catalog::{
@@ -52,6 +53,7 @@ pub struct Instance {
     image: String,
     condition: Condition,
     is_one_off: bool,
+    is_internal: bool,
     exposed_ports: BTreeSet<u16>,
     /// The ports on which a container of this image has listened.
     seen_ports: BTreeSet<u16>,
@@ -98,6 +100,7 @@ impl Instance {
         self.condition = container.condition;
         self.is_one_off = container.is_one_off;
         if container.is_running() {
+            self.is_internal = container.is_internal;
             self.addresses.clone_from(&container.addresses);
             self.published.clone_from(&container.published);
             self.exposed_ports.clone_from(&container.exposed_ports);
@@ -223,6 +226,9 @@ impl Instance {
         sidecar_meta.extend(reports);
         places.write(&mut sidecar_meta);
         sidecar_meta.insert(STABLE_PORTS_META.to_owned(), "true".to_owned());
+        if self.is_internal {
+            sidecar_meta.insert(INTERNAL_META.to_owned(), "true".to_owned());
+        }
         if self.ports.is_empty() || self.is_one_off {
             sidecar_meta.insert(OUTBOUND_ONLY.to_owned(), "true".to_owned());
         }

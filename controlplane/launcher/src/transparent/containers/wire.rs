@@ -112,6 +112,7 @@ pub(super) struct Attachment {
 pub(super) struct Network {
     pub(super) name: String,
     pub(super) driver: String,
+    pub(super) internal: bool,
 }
 
 /// A line of `/events`.

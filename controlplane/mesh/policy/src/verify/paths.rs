@@ -252,9 +252,18 @@ impl<'a> Planner<'a> {
         let has_endpoints = |id: &ClusterId| !endpoints(id).value.seen_from(id.bridges.as_deref()).is_empty();
 
         // Containers keep ports unpublished on purpose. Only an intention says that this caller needs one.
-        let is_unpublished = !has_endpoints(&cluster.id) && !endpoints(&cluster.id).value.containers.is_empty();
-        if is_unpublished && (self.calls.default_policy() == DefaultPolicy::Allow || !target.port.is_empty()) {
-            return false;
+        if !has_endpoints(&cluster.id) && self.separation(target, cluster.id.bridges.as_deref()).is_some() {
+            // An intention names no datacenter, so one that has the service is enough.
+            let is_elsewhere =
+                |other: &Target| other.service == target.service && other.datacenter != target.datacenter;
+            let mut others = plan.parts.iter().filter_map(Part::cluster).filter(|other| is_elsewhere(&other.id.target));
+            let is_remote = target.datacenter != self.mesh.scope().datacenter;
+            if self.calls.default_policy() == DefaultPolicy::Allow
+                || !target.port.is_empty()
+                || (is_remote && others.any(|other| has_endpoints(&other.id)))
+            {
+                return false;
+            }
         }
 
         // With failover, a target may lack endpoints while another one has some.
@@ -263,6 +272,29 @@ impl<'a> Planner<'a> {
             aggregate.members.contains(&cluster.id) && aggregate.members.iter().any(has_endpoints)
         };
         !cluster.id.is_member || has_endpoints(&cluster.id) || !plan.parts.iter().any(replaces_it)
+    }
+
+    /// Why a caller has no endpoints, if the networks of containers keep it from a target's instances.
+    fn separation(&self, target: &Target, bridges: Option<&Bridges>) -> Option<Problem> {
+        let origin = mesh_gateways::origin(target, &self.mesh.scope().datacenter);
+        let mut healthy = endpoints::instances(self.view, origin.as_ref(), target);
+        healthy.retain(|(_, weight)| weight.is_some());
+        let service = described(target);
+
+        if !healthy.is_empty() && bridges.is_some_and(|bridges| bridges.are_internal) {
+            let message =
+                format!("the caller has only internal networks, and {service} has no healthy container there");
+            return Some(
+                Problem::failed(message, "Let both share a network, or delete the intention").at(Hop::Sidecar),
+            );
+        }
+
+        let has_containers = healthy.iter().any(|(instance, _)| instance.service.value.is_container());
+        if has_containers && self.mesh.endpoints(self.view, target).value.is_empty() {
+            let message = format!("no container of {service} publishes its port, or shares a network with the caller");
+            return Some(Problem::failed(message, "Publish the port, or delete the intention").at(Hop::Sidecar));
+        }
+        None
     }
 
     /// Whether a target's applications accept no calls.
@@ -288,12 +320,10 @@ impl<'a> Planner<'a> {
         }))
     }
 
-    /// Never empty.
     fn endpoints(&self, target: &Target, mode: GatewayMode, bridges: Option<&Bridges>) -> Vec<Next> {
         let endpoints = self.mesh.endpoints_through(self.view, target, mode);
         if endpoints.value.seen_from(bridges).is_empty() {
-            let has_containers = !endpoints.value.containers.is_empty();
-            let problem = if has_containers { unpublished(target) } else { self.without_endpoints(target, mode) };
+            let problem = self.separation(target, bridges).unwrap_or_else(|| self.without_endpoints(target, mode));
             return vec![Next::Nowhere(problem)];
         }
         let Some(origin) = mesh_gateways::origin(target, &self.mesh.scope().datacenter) else {
@@ -332,7 +362,7 @@ impl<'a> Planner<'a> {
         Problem::failed(format!("{datacenter} has no healthy mesh gateway"), "Start a mesh gateway there").at(hop)
     }
 
-    /// `None` for a container that is no endpoint of this caller.
+    /// `None` for an instance that this caller is not meant to reach.
     fn sidecar(&self, registered: &weft_state::Instance, target: &Target, bridges: Option<&Bridges>) -> Option<Next> {
         let service = &registered.service.value;
         let proxy = ProxyId { node: registered.node.value.name.clone(), id: service.id.clone() };
@@ -340,12 +370,21 @@ impl<'a> Planner<'a> {
         let ip = address(self.view, &proxy.node, service);
 
         let mut called = ip.zip(listener).map(SocketAddr::from);
+        let is_internal = bridges.is_some_and(|bridges| bridges.are_internal);
         if let Some(places) = ContainerPlaces::of(service) {
             called = bridges.and_then(|bridges| bridges.reach(&proxy.node, &places, listener?));
             if called.is_none() {
+                // An engine may keep its networks apart even at published ports. Only an intention says that it should not.
+                let is_on_same_machine = bridges.is_some_and(|bridges| bridges.node == proxy.node);
+                if is_internal || (is_on_same_machine && self.calls.default_policy() == DefaultPolicy::Allow) {
+                    return None;
+                }
+
                 let published = places.published_for(listener?)?;
                 called = published.address.or(ip).map(|ip| SocketAddr::new(ip, published.host_port));
             }
+        } else if is_internal {
+            return None;
         }
 
         let found = || {
@@ -380,11 +419,6 @@ impl<'a> Planner<'a> {
         };
         mesh_gateways::instances(self.view, None).into_iter().filter_map(place).collect()
     }
-}
-
-fn unpublished(target: &Target) -> Problem {
-    let message = format!("no container of {} publishes its port, or shares a network with the caller", target.service);
-    Problem::failed(message, "Publish the port, or delete the intention").at(Hop::Sidecar)
 }
 
 pub(super) fn has_no_port(sidecar: &Service) -> bool {

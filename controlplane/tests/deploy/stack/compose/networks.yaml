@@ -7,4 +7,6 @@ services:
   web: { networks: [front, back] }
   api: { networks: [back, default] }
   db: { networks: [front, default] }
+  intruder: { networks: [default] }
   worker: { networks: [default] }
+  job: { image: shop, command: sleep 1d, stop_signal: SIGKILL, networks: [back] }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use serde_json::json;
 use weft_mesh::ProxyId;
-use weft_mesh::bridges::Bridges;
+use weft_mesh::bridges::{Bridges, INTERNAL_META};
 use weft_mesh::plan::{Asked, ListenerForm, Passthrough, TransparentChain};
 use weft_model::Command;
 use weft_model::discovery_chain::Target;
@@ -65,6 +65,12 @@ fn a_caller_gets_only_the_endpoints_that_it_can_reach() {
         assert_eq!(endpoints(&state, "s0-sidecar-proxy"), of_container);
         assert_eq!(endpoints(&state, "gateway"), of_others);
     }
+
+    let mut internal = container("s0", 1, "172.19.0.2/16", "");
+    let Command::Register(registration) = &mut internal else { panic!() };
+    registration.services[1].service.meta.insert(INTERNAL_META.to_owned(), "true".to_owned());
+    state = [internal, container("db", 2, "172.19.0.4/16", "81:80")].into_iter().fold(state, run);
+    assert_eq!(endpoints(&state, "s0-sidecar-proxy"), "172.19.0.3:80");
 }
 
 #[test]
