@@ -84,7 +84,15 @@ impl Move {
     }
 
     /// Fails if a container cannot join. Changes nothing.
-    pub(super) fn check(&mut self, settings: &Settings) -> Result<(), Failure> {
+    pub(super) async fn check(&mut self, settings: &Settings, client: &Client) -> Result<(), Failure> {
+        // The servers that lack this route know no containers either.
+        if !self.containers.is_empty() && matches!(client.get("/v1/weft/closed-ports").send_optional().await, Ok(None))
+        {
+            return Err(Failure::new(
+                "with these servers, containers would call each other without mutual TLS: upgrade the servers to 0.4 first",
+            ));
+        }
+
         let all = self.containers.clone();
         self.containers.retain(|container| !settings.needs_no_sidecar(container, all.iter()));
 

@@ -156,7 +156,7 @@ impl Enable {
         let settings = Settings::parse(text.as_bytes()).map_err(Failure::new)?;
         settings.users().map_err(Failure::new)?;
         transparent::preflight::check(&settings, sidecars, Path::new(STATE_DIR))?;
-        moved.check(&settings)?;
+        moved.check(&settings, client).await?;
         tokens::provide(client, &settings, sidecars).await?;
         moved.wait_for_grants(&settings, client).await?;
 
