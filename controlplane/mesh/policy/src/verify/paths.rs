@@ -299,9 +299,14 @@ impl<'a> Planner<'a> {
 
     /// Whether a target's applications accept no calls.
     fn only_calls(&self, target: &Target) -> bool {
+        if let Some(origin) = mesh_gateways::origin(target, &self.mesh.scope().datacenter) {
+            let instances = endpoints::instances(self.view, Some(&origin), target);
+            return !instances.is_empty()
+                && instances.iter().all(|(instance, _)| instance.service.value.is_outbound_only());
+        }
+
         let mut sidecars = self.view.mesh_registrations(&target.service).peekable();
-        let is_local = mesh_gateways::origin(target, &self.mesh.scope().datacenter).is_none();
-        is_local && sidecars.peek().is_some() && sidecars.all(|(_, sidecar)| has_no_port(sidecar))
+        sidecars.peek().is_some() && sidecars.all(|(_, sidecar)| has_no_port(sidecar))
     }
 
     fn expected(&self, target: &Target, peer: Option<PeerService>) -> Option<Arc<ExpectedServer>> {
