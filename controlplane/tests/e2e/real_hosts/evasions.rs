@@ -108,7 +108,7 @@ async fn egress_rules_of_users_apply(host: &Host) {
         ("output", "meta skuid 2002 reject with tcp reset"),
     ]));
     let note = host.weft(REDIRECT).await.unwrap();
-    assert!(note.contains("chain output: meta skuid"), "{note}");
+    assert!(note.contains("meta skuid 2002 reject"), "{note}");
 
     for (user, way, result) in [
         (2001, ",10.79.0.2,7000", "refused"),

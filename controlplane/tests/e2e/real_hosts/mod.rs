@@ -260,6 +260,8 @@ async fn a_redirected_machine_keeps_callers_and_ports_apart() {
     }
 
     until_result(&as_user(2001), ",10.79.0.2,7000", "outside sees 10.79.0.1").await;
+    load(&firewall(&[("output", "oif lo accept"), ("output", "meta skuid 2002 tcp dport 7000 drop")]));
+    until_result(&as_user(2002), ",10.79.0.2,7000", "unreachable").await;
     host.shell("ip rule del lookup 30566").await.unwrap();
     until_result(&as_user(2001), ",10.79.0.2,7000", "unreachable").await;
 }
