@@ -10,8 +10,8 @@ use super::annotations::{self, Annotations, with_defaults};
 use super::containers::{self, Containers, PROXY_USER, Program, variable};
 use super::workload::Gateway;
 use super::{
-    CONTAINERS_MAX, LOGIN_CONTAINER, NodeState, PROXY_CONTAINER, REDIRECT_CONTAINER, Workload, manifest, metrics,
-    on_node, probes,
+    CONTAINERS_MAX, LOGIN_CONTAINER, NodeState, PROXY_CONTAINER, REDIRECT_CONTAINER, Workload, from_istio, manifest,
+    metrics, on_node, probes,
 };
 use crate::kubernetes::api::{Container, PodObject, PodSpec};
 use crate::kubernetes::{Labels, Object};
@@ -106,7 +106,8 @@ fn add_proxy(mut object: Object, around: Surroundings<'_>, is_running: bool) -> 
         return Err(format!("annotation {limits}: only for gateways: set the limits of a sidecar in ServiceDefaults"));
     }
 
-    let warnings = Annotations(pod.annotations()).warnings();
+    let mut warnings = Annotations(pod.annotations()).warnings();
+    warnings.extend(from_istio::warnings(pod.labels(), pod.annotations()));
     let waits_for_node = names.contains(&REDIRECT_CONTAINER);
     let injector = Injector { around, pod, object, is_running, waits_for_node };
     Ok(Injection { pod: Some(injector.run()?), warnings })

@@ -6,6 +6,7 @@
 
 pub(crate) mod annotations;
 mod containers;
+pub(crate) mod from_istio;
 pub(crate) mod injection;
 pub(crate) mod manifest;
 mod metrics;
