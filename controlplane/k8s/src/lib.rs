@@ -28,6 +28,7 @@ mod gateway_api;
 mod generated;
 mod http;
 mod installation;
+pub mod istio;
 mod kubernetes;
 mod lenient;
 mod names;

@@ -18,6 +18,9 @@ pub(crate) const SERVICES_ANNOTATION: &str = "weft.internal/services";
 pub(crate) const NAMESPACE_KEY: &str = "weft.internal/namespace";
 /// The annotation of a namespace whose pods may be mesh gateways.
 pub(crate) const MESH_GATEWAYS_ANNOTATION: &str = "weft.internal/mesh-gateways";
+/// The annotation of an HTTPRoute, and its value, for rules that match as those of Istio's VirtualService do.
+pub(crate) const MATCHING_ANNOTATION: &str = "weft.internal/matching";
+pub(crate) const MATCHING_OF_ISTIO: &str = "istio";
 pub(crate) const FINALIZER: &str = "weft.internal/config-entry";
 /// The `controllerName` of weft's GatewayClasses.
 pub(crate) const GATEWAY_CONTROLLER: &str = "weft.internal/gateway-controller";

@@ -75,7 +75,30 @@ impl Rules {
         {
             return Err(Fault::new("UnsupportedValue", first));
         }
-        Ok(Self(rules))
+        Self(rules).with_matching(route)
+    }
+
+    /// Applies the annotation that chooses how the rules match.
+    fn with_matching(mut self, route: &Route) -> Result<Self, Fault> {
+        match route.object.annotation(names::MATCHING_ANNOTATION) {
+            None => return Ok(self),
+            Some(names::MATCHING_OF_ISTIO) if !route.is_grpc() => {}
+            Some(other) => {
+                let why =
+                    crate::pod::annotations::expected(names::MATCHING_ANNOTATION, "istio, on an HTTPRoute", other);
+                return Err(Fault::new("UnsupportedValue", why));
+            }
+        }
+
+        for ((matches, filters), rule) in self.0.iter_mut().zip(&route.object.spec.rules) {
+            for (translated, given) in matches.iter_mut().zip(&rule.matches) {
+                translated.follow_istio(given);
+            }
+            if let Ok(filters) = filters {
+                filters.has_text_prefix = true;
+            }
+        }
+        Ok(self)
     }
 }
 
@@ -84,6 +107,12 @@ fn filters(rule: &RouteRule, matches: &[Match]) -> Result<Filters, String> {
     let of_backends = rule.backend_refs.iter().map(split_fields).collect::<Result<Vec<_>, _>>()?;
     let routes = matches.iter().flat_map(|Match { criteria, .. }| filters.routes(criteria, &Map::new()));
     rule::check(routes.chain(of_backends.into_iter().map(|fields| json!({"Destination": fields})))).map(|()| filters)
+}
+
+/// Checks a rule of an HTTPRoute, without the objects that it refers to.
+pub(crate) fn check_rule(rule: &Value) -> Result<(), String> {
+    let rule = lenient::decode(rule);
+    filters(&rule, &rule::matches(&rule, false)?).map(drop)
 }
 
 /// The fields of a split for the filters of a backend.

@@ -10,7 +10,7 @@ pub(super) fn specificity(hostname: &str) -> Specificity {
 }
 
 /// The hosts that both names stand for; `None` if there are none.
-pub(super) fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
+pub(crate) fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
     if covers(one, other) { Some(other) } else { covers(other, one).then_some(one) }
 }
 

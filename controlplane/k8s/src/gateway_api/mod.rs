@@ -7,12 +7,12 @@
 //! ```
 
 mod authorities;
-mod backends;
+pub(crate) mod backends;
 mod class;
 mod connections;
 mod deployment;
 mod gateway;
-mod hostnames;
+pub(crate) mod hostnames;
 mod listeners;
 mod mesh;
 mod ports;

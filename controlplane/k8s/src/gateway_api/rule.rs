@@ -25,6 +25,20 @@ pub(super) struct Match {
     pub(super) criteria: Value,
 }
 
+impl Match {
+    /// Makes a prefix match text instead of segments. All matches get one precedence and so keep their order, except
+    /// that one for all requests stays last, after those of other routes.
+    pub(super) fn follow_istio(&mut self, given: &RouteMatch) {
+        if lenient::decode::<CriteriaFields>(&self.criteria).path_segments.is_some() {
+            self.criteria["PathSegments"] = Value::Null;
+            self.criteria["PathPrefix"] = json!(given.path.value);
+        }
+        if self.precedence != (2, Reverse([0; 4])) {
+            self.precedence = (1, Reverse([0; 4]));
+        }
+    }
+}
+
 /// The fields of a compiled route that later steps read.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -138,6 +152,8 @@ pub(super) struct Filters {
     cors: Option<Value>,
     /// The replacement of the matched prefix of the path.
     prefix: Option<String>,
+    /// Whether the matched prefix is replaced as text, and not as whole segments.
+    pub(super) has_text_prefix: bool,
     /// The `requestMirror` of each such filter.
     pub(super) mirrors: Vec<MirrorFilter>,
 }
@@ -252,6 +268,9 @@ impl Filters {
 
     /// The criteria with the text that replaces their prefix. Proxies replace text, and the Gateway API whole segments.
     fn with_prefixes(&self, criteria: &Value) -> Vec<(Value, Option<String>)> {
+        if self.has_text_prefix {
+            return vec![(criteria.clone(), self.prefix.clone())];
+        }
         let Some(new) = self.prefix.as_deref().map(|new| new.trim_end_matches('/')) else {
             return vec![(criteria.clone(), None)];
         };

@@ -178,6 +178,9 @@ fn the_manual_has_every_annotation() {
             "{key}"
         );
     }
+    for (key, _) in crate::pod::from_istio::REPLACED {
+        assert!(page("reference/kubernetes-migration.md").contains(key.split_once('/').unwrap().1), "{key}");
+    }
     for (key, _) in FROM_LINKERD {
         assert!(
             page("reference/kubernetes-migration.md").contains(key.trim_start_matches("config.linkerd.io/")),

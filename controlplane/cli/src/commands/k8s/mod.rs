@@ -5,6 +5,7 @@ mod check;
 mod closing;
 mod cni;
 mod controller;
+mod convert;
 mod install;
 mod login;
 pub(super) mod prober;
@@ -30,6 +31,7 @@ pub(crate) enum K8s {
     #[command(subcommand)]
     Cni(cni::Cni),
     Controller(controller::Controller),
+    Convert(convert::Convert),
     DefaultDeny(closing::DefaultDeny),
     Install(install::Install),
     Login(login::Login),
@@ -45,6 +47,7 @@ impl K8s {
             Self::Check(check) => run_async(check.run(env)),
             Self::Cni(cni) => run_async(cni.run(env)),
             Self::Controller(controller) => controller.run(env),
+            Self::Convert(convert) => run_async(convert.run()),
             Self::DefaultDeny(deny) => run_async(deny.run(env)),
             Self::RequireMtls(require) => run_async(require.run(env)),
             Self::Uninstall(uninstall) => run_async(uninstall.run()),

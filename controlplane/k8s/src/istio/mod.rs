@@ -1,0 +1,113 @@
+//! `weft k8s convert`: translates Istio's resources into weft's and the Gateway API's. Only `fetch` does IO.
+//!
+//! ```text
+//! objects ─> Input ─┬─> traffic: Gateways, routes, resolvers, egress ─┬─> Output
+//!                   └─> security: intentions, JWTs, mutual TLS ───────┘
+//! ```
+//!
+//! Istio's objects are read through a `Field`, which reports whatever no step has read. Where a step cannot translate
+//! something, it refuses the calls that may be affected.
+
+mod fetch;
+mod field;
+mod input;
+mod output;
+mod security;
+#[cfg(test)]
+mod tests;
+mod traffic;
+
+use std::fmt;
+
+use serde_json::Value;
+
+pub use fetch::fetch;
+
+/// What the objects do not say about the two meshes.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The namespace of the objects that have none.
+    pub namespace: String,
+    /// Istio's root namespace, whose policies apply to the whole mesh.
+    pub root_namespace: String,
+    /// The namespace of weft's installation, for mesh-wide resources.
+    pub weft_namespace: String,
+    /// Istio's trust domain and its aliases, besides `cluster.local`.
+    pub trust_domains: Vec<String>,
+    /// Whether every JWT has the claim `sub`. Istio's `requestPrincipals: ["*"]` tests that, and weft cannot.
+    pub assumes_jwt_subject: bool,
+}
+
+/// The result of [`convert`].
+#[derive(Debug)]
+pub struct Conversion {
+    /// The resources in the order in which to apply them: restrictions come first.
+    pub resources: Vec<Value>,
+    pub remarks: Vec<Remark>,
+    /// The number of Istio's objects in the input.
+    pub read: usize,
+    /// How many of them were converted completely.
+    pub converted: usize,
+}
+
+/// Something that the user has to know about a field.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Remark {
+    pub severity: Severity,
+    /// The kind, the namespace and the name.
+    pub object: String,
+    pub field: String,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Severity {
+    /// The field was converted, but works differently or needs another step.
+    Note,
+    NotConverted,
+}
+
+/// Why nothing can be converted.
+#[derive(Debug, thiserror::Error)]
+pub enum ConvertError {
+    #[error("{object}: {reason}")]
+    Invalid { object: String, reason: String },
+    #[error("{object} has {key}: only mirrored namespaces and services named after their accounts can be converted")]
+    Renamed { object: String, key: &'static str },
+    #[error("the input has no Istio resources")]
+    Empty,
+}
+
+/// Converts the Istio resources among `objects`. The Services and workloads among them say what hosts and selectors mean.
+/// As with `kubectl apply`, an object replaces an earlier one with its name.
+///
+/// # Errors
+/// An object cannot be identified, identities in weft would differ from Istio's, or there is nothing to convert.
+pub fn convert(objects: Vec<Value>, options: &Options) -> Result<Conversion, ConvertError> {
+    let input = input::Input::read(objects, options)?;
+    if input.sources.is_empty() {
+        return Err(ConvertError::Empty);
+    }
+
+    let mut output = output::Output::default();
+    let gateways = traffic::convert(&input, &mut output);
+    security::convert(&input, &gateways, &mut output);
+
+    let mut remarks = input.remarks.clone();
+    let mut converted = 0;
+    for source in &input.sources {
+        converted += usize::from(source.root().is_converted());
+        remarks.extend(source.take_remarks());
+    }
+    Ok(Conversion { resources: output.finish(), remarks, read: input.sources.len(), converted })
+}
+
+impl fmt::Display for Remark {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let severity = match self.severity {
+            Severity::Note => "Note",
+            Severity::NotConverted => "Not converted",
+        };
+        write!(f, "{severity}: {}: {}: {}", self.object, self.field, self.message)
+    }
+}

@@ -1,0 +1,133 @@
+//! Collects the resources of a conversion.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
+
+use crate::config::kinds::{CUSTOM_KINDS, CustomKind, GROUP};
+use crate::kubernetes::resource::{GATEWAY_API, REFERENCE_GRANT};
+use crate::kubernetes::{Key, Object, Resource};
+use crate::names::{MATCHING_ANNOTATION, MATCHING_OF_ISTIO, digest};
+use crate::owners::Owners;
+
+/// The label of all printed resources, by which `kubectl` can prune or delete them.
+pub(super) const CONVERTED_LABEL: &str = "weft.internal/converted-from";
+pub(super) const TRAFFIC_POLICY: Resource =
+    Resource { group: GROUP, version: "v1alpha1", kind: "TrafficPolicy", plural: "trafficpolicies" };
+
+/// The resources, by a text that sorts them in the order in which to apply them.
+#[derive(Default)]
+pub(super) struct Output(BTreeMap<String, Value>);
+
+impl Output {
+    /// Adds a resource, and returns its name. That gets a suffix if a different resource has taken it.
+    pub(super) fn add(&mut self, resource: &Resource, key: &Key, mut spec: Value) -> String {
+        remove_empty(&mut spec);
+        let mut key = key.clone();
+        if self.0.get(&place(resource, &key)).is_some_and(|known| known["spec"] != spec) {
+            key.name = format!("{}-{}", key.name, digest(&spec.to_string(), 6));
+        }
+
+        *self.spec(resource, &key) = spec;
+        key.name
+    }
+
+    /// Adds the resource of a config entry, unless weft would refuse it.
+    pub(super) fn add_entry(&mut self, kind: Kind, key: &Key, spec: Value) -> Result<String, String> {
+        check(kind, key, &spec)?;
+        Ok(self.add(&custom(kind).resource, key, spec))
+    }
+
+    /// The spec of an account's config entry, to which several steps add fields.
+    pub(super) fn shared(&mut self, kind: Kind, account: &Key) -> &mut Value {
+        self.spec(&custom(kind).resource, account)
+    }
+
+    /// Lets the resources of a kind in one namespace refer to a Service or a Secret in another.
+    pub(super) fn grant(&mut self, from: &Resource, namespace: &str, to: &Resource, target: &Key) {
+        if namespace == target.namespace {
+            return;
+        }
+        let name = format!("{namespace}-{}-to-{}", from.plural, target.name);
+        let spec = json!({
+            "from": [{"group": from.group, "kind": from.kind, "namespace": namespace}],
+            "to": [{"group": to.group, "kind": to.kind, "name": target.name}],
+        });
+        self.add(&REFERENCE_GRANT, &Key::new(&target.namespace, &name), spec);
+    }
+
+    fn spec(&mut self, resource: &Resource, key: &Key) -> &mut Value {
+        let object = self.0.entry(place(resource, key)).or_insert_with(|| {
+            let mut object = resource.typed(Value::Null);
+            object["metadata"] =
+                json!({"name": key.name, "namespace": key.namespace, "labels": {CONVERTED_LABEL: "istio"}});
+            if resource.kind == "HTTPRoute" {
+                object["metadata"]["annotations"][MATCHING_ANNOTATION] = MATCHING_OF_ISTIO.into();
+            }
+            object
+        });
+        &mut object["spec"]
+    }
+
+    pub(super) fn finish(self) -> Vec<Value> {
+        self.0.into_values().collect()
+    }
+}
+
+/// Checks the spec of a config entry as the webhook will.
+pub(super) fn check(kind: Kind, key: &Key, spec: &Value) -> Result<(), String> {
+    let mut object: Object = Object { spec: spec.clone(), ..Object::default() };
+    object.metadata.name = Some(key.name.clone());
+    remove_empty(&mut object.spec);
+    custom(kind).entry(&object, &key.namespace, &Owners::default()).map(drop)
+}
+
+fn custom(kind: Kind) -> &'static CustomKind {
+    CUSTOM_KINDS.iter().find(|custom| custom.entry == kind).expect("the converter prints only kinds with a resource")
+}
+
+/// Policies come before Services, and these before the Gateways and routes that expose them.
+fn place(resource: &Resource, key: &Key) -> String {
+    let stage = match resource.group {
+        GROUP => 0,
+        GATEWAY_API => 2,
+        _ => 1,
+    };
+    format!("{stage} {} {key}", resource.kind)
+}
+
+/// Removes the fields that are null or have no items. If none is left, the value becomes null.
+pub(super) fn remove_empty(value: &mut Value) {
+    let is_empty = match value {
+        Value::Object(fields) => {
+            // The Gateway API requires `tls.frontend.default`, even if it is empty.
+            fields.retain(|name, field| {
+                if name != "default" {
+                    remove_empty(field);
+                }
+                !field.is_null()
+            });
+            fields.is_empty()
+        }
+        Value::Array(items) => {
+            items.iter_mut().for_each(remove_empty);
+            items.retain(|item| !item.is_null());
+            items.is_empty()
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
+    };
+    if is_empty {
+        *value = Value::Null;
+    }
+}
+
+/// A DNS label that resembles a text. Different texts get different labels.
+pub(super) fn label(text: &str) -> String {
+    if crate::names::is_label(text) {
+        return text.to_owned();
+    }
+    let plain = text.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
+    let start = plain.trim_start_matches(|letter: char| !letter.is_ascii_alphabetic());
+    format!("{:.48}-{}", if start.is_empty() { "x" } else { start }, digest(text, 6))
+}

@@ -1,0 +1,270 @@
+//! Reads Istio's three kinds of security policies, and finds the workloads to which each applies.
+
+use super::condition::Calls;
+use super::decisions::{Decisions, TooLong};
+use super::jwt::{self, Provider};
+use super::rule::Rule;
+use crate::istio::field::Field;
+use crate::istio::input::{Input, Workload};
+use crate::istio::output::Output;
+use crate::istio::traffic::Gateway;
+use crate::kubernetes::{Key, Labels};
+
+/// A policy of any kind. The fields of the other kinds are empty.
+pub(super) struct Policy<'a> {
+    pub(super) spec: Field<'a>,
+    pub(super) is_in_root: bool,
+    pub(super) selector: Labels,
+    /// The Gateways of the Gateway API to which the policy applies instead of workloads.
+    pub(super) gateways: Vec<Key>,
+    /// Whether the input lacks the pods of the selector.
+    pub(super) is_orphan: bool,
+    /// `Some` denies all calls that no rule of any policy allows, even if it is empty.
+    pub(super) allows: Option<Vec<Rule<'a>>>,
+    pub(super) denies: Vec<Rule<'a>>,
+    pub(super) providers: Vec<Provider<'a>>,
+    pub(super) mutual_tls: Option<MutualTls>,
+}
+
+/// A PeerAuthentication. A mode of `None` is inherited.
+pub(super) struct MutualTls {
+    mode: Option<Mode>,
+    ports: Vec<(u16, Option<Mode>)>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Strict,
+    Permissive,
+    Disable,
+}
+
+/// The policies that apply to one workload.
+pub(super) struct Applied<'a>(pub(super) Vec<&'a Policy<'a>>);
+
+pub(super) fn read_all<'a>(input: &'a Input<'a>, gateways: &[Gateway], output: &mut Output) -> Vec<Policy<'a>> {
+    let mut policies = Vec::new();
+    for spec in input.specs("AuthorizationPolicy") {
+        policies.extend(authorization(input, gateways, &spec));
+    }
+    for spec in input.specs("PeerAuthentication") {
+        policies.push(peer_authentication(input, gateways, &spec));
+    }
+
+    for spec in input.specs("RequestAuthentication") {
+        let rules = spec.get("jwtRules");
+        let mut policy = Policy::without_rules(input, gateways, &spec, &rules);
+        for (position, rule) in rules.items().iter().enumerate() {
+            policy.providers.extend(jwt::provider(rule, position, input.options, output));
+        }
+        if !rules.is_converted() {
+            rules.report("all calls to the selected workloads are denied, because their tokens cannot be verified");
+            policy.denies.push(Rule::UNKNOWN);
+        }
+        policies.push(policy);
+    }
+
+    // Such a listener may verify client certificates on a port that a PeerAuthentication opens.
+    for spec in input.specs("Sidecar") {
+        let listeners = spec.get("ingress");
+        if listeners.items().iter().any(|listener| listener.get("tls").is_set()) {
+            listeners
+                .report("sidecars do not terminate an application's TLS, so the selected workloads refuse all calls");
+            let policy = Policy::without_rules(input, gateways, &spec, &listeners);
+            let selector = spec.get("workloadSelector").get("labels").labels();
+            policies.push(Policy { selector, denies: vec![Rule::UNKNOWN], ..policy });
+        }
+    }
+    policies
+}
+
+fn authorization<'a>(input: &'a Input<'a>, gateways: &[Gateway], spec: &Field<'a>) -> Option<Policy<'a>> {
+    let action = spec.get("action");
+    let dry_run = spec.source.root().get("metadata").get("annotations").get("istio.io/dry-run").text();
+    if action.text() == Some("AUDIT") || dry_run.and_then(weft_model::go_text::boolean) == Some(true) {
+        spec.refuse("the policy is left out, because Istio does not enforce it: use audit in ServiceIntentions");
+        return None;
+    }
+    spec.get("provider").refuse_if_set("set extAuthz in the ServiceDefaults of the workload");
+
+    let list = spec.get("rules");
+    let rules: Vec<_> = list.items().iter().map(|rule| Rule::read(input, rule)).collect();
+    let mut policy = Policy::without_rules(input, gateways, spec, &list);
+    if list.is_set() && !list.was_read() {
+        policy.denies.push(Rule::UNKNOWN);
+    }
+
+    match action.text().unwrap_or("ALLOW") {
+        "ALLOW" => policy.allows = Some(rules),
+        "DENY" => policy.denies.extend(rules),
+        "CUSTOM" => {
+            action.report("the calls that need external authorization are denied");
+            policy.denies.extend(rules);
+        }
+        _ => {
+            action.report("expected ALLOW, DENY, CUSTOM or AUDIT; all calls to the selected workloads are denied");
+            policy.denies.push(Rule::UNKNOWN);
+        }
+    }
+    Some(policy)
+}
+
+fn peer_authentication<'a>(input: &'a Input<'a>, gateways: &[Gateway], spec: &Field<'a>) -> Policy<'a> {
+    let mut ports = Vec::new();
+    for (port, settings) in spec.get("portLevelMtls").entries() {
+        if let Ok(port) = port.parse() {
+            ports.push((port, mode(&settings)));
+        }
+    }
+
+    let settings = spec.get("mtls");
+    let mode = mode(&settings);
+    let policy = Policy::without_rules(input, gateways, spec, &settings);
+    if mode == Some(Mode::Strict) && policy.selector.is_empty() {
+        policy.note_new_accounts();
+    }
+    Policy { mutual_tls: Some(MutualTls { mode, ports }), ..policy }
+}
+
+fn mode(settings: &Field<'_>) -> Option<Mode> {
+    match (settings.get("mode").text(), settings.is_understood()) {
+        (None | Some("UNSET"), true) => None,
+        (Some("PERMISSIVE"), true) => Some(Mode::Permissive),
+        (Some("DISABLE"), true) => Some(Mode::Disable),
+        (Some("STRICT"), true) => Some(Mode::Strict),
+        _ => {
+            settings.report("expected the mode STRICT, PERMISSIVE, DISABLE or UNSET; STRICT is used");
+            Some(Mode::Strict)
+        }
+    }
+}
+
+impl<'a> Policy<'a> {
+    /// Reads to what a policy applies. If anything besides its `rules` is unclear, it denies all that it may apply to.
+    fn without_rules(input: &Input<'_>, gateways: &[Gateway], spec: &Field<'a>, rules: &Field<'a>) -> Self {
+        let mut policy = Self {
+            spec: spec.clone(),
+            is_in_root: spec.namespace() == input.options.root_namespace,
+            selector: spec.get("selector").get("matchLabels").labels(),
+            gateways: Vec::new(),
+            is_orphan: false,
+            allows: None,
+            denies: Vec::new(),
+            providers: Vec::new(),
+            mutual_tls: None,
+        };
+
+        let mut is_scope_clear = spec.get("selector").is_understood();
+        let mut targets = spec.get("targetRefs").items();
+        targets.push(spec.get("targetRef"));
+        for target in targets.iter().filter(|target| target.is_set()) {
+            target.get("group").text();
+            let key = Key::new(spec.namespace(), target.get("name").text().unwrap_or_default());
+            let is_known = gateways.iter().any(|gateway| gateway.original.is_none() && gateway.key == key);
+            if target.get("kind").text() != Some("Gateway") || !is_known {
+                target.refuse("expected an ingress Gateway that is in the input; for a waypoint, use a selector");
+                is_scope_clear = false;
+            }
+            policy.gateways.push(key);
+        }
+
+        if !is_scope_clear {
+            policy.selector.clear();
+            policy.gateways.clear();
+        }
+        if !spec.source.root().is_understood_except(&[rules]) || !is_scope_clear {
+            spec.report("all calls to the workloads that this policy may select are denied");
+            policy.denies.push(Rule::UNKNOWN);
+        }
+
+        let mut workloads = input.workloads.iter().chain(gateways.iter().flat_map(|gateway| &gateway.pods));
+        policy.is_orphan = policy.gateways.is_empty() && !workloads.any(|workload| policy.selects(workload));
+        if policy.is_orphan {
+            spec.report("the policy selects no workload in the input: add the manifests, or pass --cluster");
+        }
+        for workload in input.workloads.iter().filter(|workload| !workload.is_gateway && policy.selects(workload)) {
+            let namespace = &workload.account.namespace;
+            if !input.is_meshed(namespace) && *namespace != input.options.weft_namespace {
+                spec.note(&format!("the namespace {namespace} is skipped, because it has no label for injection"));
+            }
+        }
+        policy
+    }
+
+    pub(super) fn reaches(&self, namespace: &str) -> bool {
+        self.gateways.is_empty() && (self.is_in_root || self.spec.namespace() == namespace)
+    }
+
+    pub(super) fn selects(&self, workload: &Workload) -> bool {
+        self.reaches(&workload.account.namespace) && workload.has_labels(&self.selector)
+    }
+
+    /// Whether the policy can refuse a caller that uses mutual TLS.
+    pub(super) fn restricts(&self) -> bool {
+        self.allows.is_some() || !self.denies.is_empty() || !self.providers.is_empty()
+    }
+
+    /// A Namespace is never printed, because `kubectl delete -f` would delete it with everything in it.
+    pub(super) fn note_new_accounts(&self) {
+        self.spec.note(if self.is_in_root {
+            "to protect future accounts and namespaces, set the chart's connectInject.allowPlainText (and for \
+             authorization allowByDefault) to false"
+        } else {
+            "to refuse plaintext for future accounts too, annotate the namespace with weft.internal/mutual-tls=strict"
+        });
+    }
+}
+
+impl<'a> Applied<'a> {
+    pub(super) fn to(workload: &Workload, policies: &'a [Policy<'a>]) -> Self {
+        Self(policies.iter().filter(|policy| policy.selects(workload)).collect())
+    }
+
+    /// Which of the calls Istio certainly allows: no rule denies them, and one allows them if there are ALLOW policies.
+    pub(super) fn decide(&self, calls: Calls<'_>) -> Result<Decisions<'a>, TooLong> {
+        let mut denied = Decisions::always(false);
+        let mut allowed = Decisions::always(self.0.iter().all(|policy| policy.allows.is_none()));
+        for policy in &self.0 {
+            for rule in &policy.denies {
+                denied = denied.or(rule.condition.decide(calls, true)?)?;
+            }
+            for rule in policy.allows.iter().flatten().filter(|rule| calls.is_http || !rule.needs_http) {
+                allowed = allowed.or(rule.condition.decide(calls, false)?)?;
+            }
+        }
+        denied.negated().and(&allowed)
+    }
+
+    pub(super) fn rules(&self) -> Vec<&'a Rule<'a>> {
+        self.0.iter().flat_map(|&policy| policy.allows.iter().flatten().chain(&policy.denies)).collect()
+    }
+
+    pub(super) fn providers(&self) -> Vec<&'a Provider<'a>> {
+        self.0.iter().flat_map(|&policy| &policy.providers).collect()
+    }
+
+    /// The mode of a port: that of the workload, or else of its namespace, or else of the mesh.
+    pub(super) fn mode(&self, port: Option<u16>) -> Mode {
+        let mut mode = Mode::Permissive;
+        for level in [(true, true), (false, true), (false, false)] {
+            let mut modes = Vec::new();
+            for policy in self.0.iter().filter(|policy| (policy.is_in_root, policy.selector.is_empty()) == level) {
+                let Some(settings) = &policy.mutual_tls else { continue };
+                let of_port =
+                    settings.ports.iter().find(|(number, _)| Some(*number) == port && !policy.selector.is_empty());
+                modes.push(of_port.and_then(|(_, mode)| *mode).or(settings.mode).unwrap_or(mode));
+            }
+
+            // Istio takes the oldest of several policies, but files do not say which that is.
+            mode = if modes.contains(&Mode::Strict) { Mode::Strict } else { modes.first().copied().unwrap_or(mode) };
+        }
+        mode
+    }
+
+    /// Reports at each restricting policy that the output denies more.
+    pub(super) fn report(&self, message: &str) {
+        for policy in self.0.iter().filter(|policy| policy.restricts()) {
+            policy.spec.report(message);
+        }
+    }
+}

@@ -1,0 +1,171 @@
+//! Conversions of the files in `testdata/istio`, and what the controller makes of their results.
+
+mod authorization;
+mod reference;
+
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use serde_json::{Value, json};
+use weft_mesh::request::Request;
+
+use super::{Conversion, Options, Severity, convert};
+use crate::config::tests::{Planned, namespace, outcomes, service};
+use crate::gateway_api::Certificates;
+use crate::kubernetes::Key;
+use crate::names::{GATEWAY_CONTROLLER, NAMESPACE_KEY};
+use crate::testing::{compare, documents, pod, repository, text};
+
+fn options() -> Options {
+    Options {
+        namespace: "shop".to_owned(),
+        root_namespace: "istio-system".to_owned(),
+        weft_namespace: "weft".to_owned(),
+        trust_domains: Vec::new(),
+        assumes_jwt_subject: false,
+    }
+}
+
+fn seeded() -> StdRng {
+    let seed = std::env::var("WEFT_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    eprintln!("replay with WEFT_SEED={seed}");
+    StdRng::seed_from_u64(seed)
+}
+
+fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
+    choices[random.random_range(0..choices.len())]
+}
+
+/// The mirrored namespace `shop` with `web`, and `api` in two versions.
+fn shop() -> Vec<Value> {
+    let class =
+        json!({"kind": "GatewayClass", "metadata": {"name": "weft"}, "spec": {"controllerName": GATEWAY_CONTROLLER}});
+    let mut objects = vec![namespace("shop"), namespace("weft"), class];
+    objects[0]["metadata"]["labels"][NAMESPACE_KEY] = json!("mirror-only");
+    objects[0]["metadata"]["labels"]["kubernetes.io/metadata.name"] = json!("shop");
+    for (app, version) in [("api", "v1"), ("api", "v2"), ("web", "v1")] {
+        let mut pod = pod("shop", &format!("{app}-{version}"), app, &json!({"app": app, "version": version}));
+        pod["metadata"]["annotations"][NAMESPACE_KEY] = json!("shop");
+        objects.push(pod);
+    }
+    objects.extend(["api", "web"].map(|app| service("shop", app, &json!({"app": app}))));
+    objects
+}
+
+fn in_shop(objects: &[Value]) -> Conversion {
+    convert([&shop()[..], objects].concat(), &options()).unwrap()
+}
+
+/// The controller's plan for a cluster with the converted resources.
+fn planned(mut cluster: Vec<Value>, conversion: &Conversion) -> Planned {
+    for mut resource in conversion.resources.iter().cloned() {
+        if resource["kind"] == "Service" {
+            resource["spec"]["clusterIP"] = resource["metadata"]["name"].clone();
+        }
+        cluster.push(resource);
+    }
+    Planned::of(cluster, &[], &Certificates::default())
+}
+
+fn file(name: &str) -> Vec<Value> {
+    documents(
+        &std::fs::read_to_string(repository().join(format!("controlplane/k8s/testdata/istio/{name}.yaml"))).unwrap(),
+    )
+}
+
+#[test]
+fn files_convert_as_recorded_and_the_controller_accepts_the_results() {
+    for name in ["traffic", "security", "refused"] {
+        let conversion = in_shop(&file(name));
+        let mut lines: Vec<_> = conversion.remarks.iter().map(ToString::to_string).collect();
+        for resource in &conversion.resources {
+            let key = Key::new(text(&resource["metadata"]["namespace"]), text(&resource["metadata"]["name"]));
+            lines.push(format!("\n{} {key}\n{}", text(&resource["kind"]), resource["spec"]));
+        }
+        compare(
+            &repository().join(format!("controlplane/k8s/testdata/istio/{name}.golden")),
+            &(lines.join("\n") + "\n"),
+        );
+        assert_eq!(conversion.converted == conversion.read, name != "refused", "{name}");
+
+        // A Gateway has no Secrets and no address here.
+        for update in planned(shop(), &conversion).updates.iter().filter(|update| update.resource.kind != "Gateway") {
+            assert!(update.faults.is_empty(), "{name}: {:?}: {:?}", update.object, update.faults);
+        }
+        let again = in_shop(&[file(name), conversion.resources.clone()].concat());
+        assert_eq!(again.resources, conversion.resources, "{name}, with its own results in the input");
+    }
+}
+
+#[test]
+fn an_unknown_field_or_a_wrong_type_is_named_wherever_it_is() {
+    for object in [file("traffic"), file("security")].concat() {
+        let mut open = vec!["/spec".to_owned()];
+        while let Some(pointer) = open.pop() {
+            let mut changed = object.clone();
+            let value = changed.pointer_mut(&pointer).unwrap();
+            let mut named = pointer.rsplit('/').next().unwrap();
+            if let Some(fields) = value.as_object_mut() {
+                open.extend(fields.keys().map(|name| format!("{pointer}/{name}")));
+                fields.insert("novel".to_owned(), json!([1]));
+                named = "novel";
+            } else if let Some(items) = value.as_array() {
+                open.extend((0..items.len()).map(|position| format!("{pointer}/{position}")));
+                *value = json!(1);
+            } else {
+                *value = json!([1]);
+            }
+
+            let remarks = in_shop(&[around_routes(), &[changed]].concat()).remarks;
+            let is_named =
+                remarks.iter().any(|remark| remark.severity == Severity::NotConverted && remark.field.contains(named));
+            assert!(is_named, "{} {pointer}: {remarks:#?}", object["kind"]);
+        }
+    }
+}
+
+/// The subsets of `api`, and the Gateway `edge`.
+fn around_routes() -> &'static [Value] {
+    static OBJECTS: std::sync::LazyLock<Vec<Value>> = std::sync::LazyLock::new(|| file("traffic")[..2].to_vec());
+    &OBJECTS
+}
+
+#[test]
+fn the_first_matching_rule_gets_a_request_and_prefixes_are_text() {
+    const PATHS: [&str; 7] = ["/", "/a", "/a/", "/ab", "/a/b", "/a/b/c", "/b"];
+    let mut random = seeded();
+    for _ in 0..20 {
+        let mut rules = Vec::new();
+        let mut http = Vec::new();
+        for position in 0..random.random_range(1..25) {
+            let rule = (
+                pick(&mut random, &["exact", "prefix"]),
+                pick(&mut random, &PATHS),
+                pick(&mut random, &[None, Some("PUT"), Some("PUT")]),
+            );
+            let (form, path, method) = rule;
+            rules.push(rule);
+            http.push(json!({
+                "match": [{"uri": {form: path}, "method": {"exact": method}}],
+                "rewrite": {"uri": format!("/{position}-")},
+                "route": [{"destination": {"host": "api", "subset": "v2"}}],
+            }));
+        }
+        let object = json!({
+            "apiVersion": "networking.istio.io/v1", "kind": "VirtualService", "metadata": {"name": "api"},
+            "spec": {"hosts": ["api"], "http": http},
+        });
+        let conversion = in_shop(&[around_routes()[0].clone(), object]);
+        let routes = planned(shop(), &conversion).routes_to(&Key::new("shop", "api"), "shop/web").unwrap();
+
+        for (method, path) in PATHS.into_iter().flat_map(|path| [("GET", path), ("PUT", path)]) {
+            let first = rules.iter().position(|(form, wanted, only)| {
+                only.is_none_or(|only| only == method)
+                    && (path == *wanted || (*form == "prefix" && path.starts_with(wanted)))
+            });
+            let expected =
+                first.map_or("404".to_owned(), |at| format!("shop/api/api-v2 /{at}-{}", &path[rules[at].1.len()..]));
+            let request = Request { method: method.to_owned(), path: path.to_owned(), ..Request::default() };
+            assert_eq!(outcomes(routes.clone(), &request), expected, "{method} {path}: {rules:?}");
+        }
+    }
+}

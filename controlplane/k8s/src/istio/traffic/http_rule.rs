@@ -1,0 +1,339 @@
+//! Converts the `http` rules of a VirtualService into those of an HTTPRoute.
+
+use serde_json::{Value, json};
+use weft_model::config_entry::Kind;
+use weft_names::patterns::literal;
+
+use super::virtual_service::Route;
+use crate::gateway_api::backends::check_rule;
+use crate::istio::field::Field;
+use crate::istio::output::{Output, TRAFFIC_POLICY, check, remove_empty};
+use crate::kubernetes::Key;
+
+const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
+/// The conditions that Istio uses if `retryOn` is missing.
+const DEFAULT_RETRY_ON: &str = "connect-failure,refused-stream,unavailable,cancelled";
+
+impl Route<'_> {
+    /// One rule for each match. If anything of it is lost, the rule has no backends: its requests must not reach a later one.
+    pub(super) fn http_rules(&self, list: &Field<'_>, output: &mut Output) -> Vec<Value> {
+        let mut rules = Vec::new();
+        let mut is_complete = false;
+        for (position, rule) in list.items().iter().enumerate() {
+            for given in self.matches(rule) {
+                let condition = condition(&given);
+                let mut converted = json!({"matches": [condition]});
+                self.add_action(rule, position, &mut converted, output);
+                if !self.is_converted(rule, &given) {
+                    rule.report("the requests that this rule may match get status 500");
+                    converted = json!({"matches": [condition]});
+                }
+
+                if !is_complete {
+                    rules.push(converted);
+                }
+                is_complete |= condition == json!({"path": any_path()});
+            }
+        }
+        rules
+    }
+
+    fn add_action(&self, rule: &Field<'_>, position: usize, converted: &mut Value, output: &mut Output) {
+        rule.get("name").text();
+        rule.get("directResponse").refuse_if_set("use respond in a ServiceRouter");
+        rule.get("delegate").refuse_if_set("move the delegate's rules into this VirtualService");
+        let mut filters = header_filters(&rule.get("headers"));
+        filters.push(cors(&rule.get("corsPolicy")));
+
+        if rule.get("redirect").is_set() {
+            filters.push(redirect(&rule.get("redirect")));
+        } else {
+            let mut backends = self.backends(&rule.get("route"), output);
+            for (backend, item) in backends.iter_mut().zip(rule.get("route").items()) {
+                backend["filters"] = header_filters(&item.get("headers")).into();
+            }
+            converted["backendRefs"] = backends.into();
+            // Istio has no default timeout.
+            converted["timeouts"]["request"] = rule.get("timeout").duration_text().as_deref().unwrap_or("0s").into();
+
+            filters.push(rewrite(&rule.get("rewrite"), &converted["matches"][0]));
+            filters.extend(self.mirrors(rule, output));
+        }
+
+        converted["filters"] = filters.clone().into();
+        if let Err(why) = check_rule(&without_empty(converted.clone())) {
+            rule.get("route").report(&why);
+        }
+        filters.push(self.traffic_policy(rule, position, output));
+        converted["filters"] = filters.into();
+    }
+
+    fn mirrors(&self, rule: &Field<'_>, output: &mut Output) -> Vec<Value> {
+        let mut mirrors = Vec::new();
+        if rule.get("mirror").is_set() {
+            let older = rule.get("mirrorPercent").percent().or(rule.get("mirror_percent").percent());
+            mirrors.push((rule.get("mirror"), percentage(&rule.get("mirrorPercentage")).or(older)));
+        }
+        for mirror in rule.get("mirrors").items() {
+            mirrors.push((mirror.get("destination"), percentage(&mirror.get("percentage"))));
+        }
+
+        let mut filters = Vec::new();
+        for (destination, percent) in mirrors {
+            let backend = self.backend(&destination, output);
+            let numerator = (percent.unwrap_or(100.0) * 100.0).round() as u64;
+            if numerator > 0 {
+                let fields =
+                    json!({"backendRef": backend, "fraction": {"numerator": numerator, "denominator": 10_000}});
+                filters.push(filter("RequestMirror", "requestMirror", fields));
+            }
+        }
+        filters
+    }
+
+    /// The filter for the faults and retries, which the standard channel of the Gateway API lacks.
+    fn traffic_policy(&self, rule: &Field<'_>, position: usize, output: &mut Output) -> Value {
+        let spec = without_empty(json!({"fault": fault(&rule.get("fault")), "retry": retry(&rule.get("retries"))}));
+        if spec.is_null() {
+            return spec;
+        }
+
+        let mut destination = spec["retry"].clone();
+        destination["fault"] = spec["fault"].clone();
+        if let Err(why) = check(Kind::ServiceRouter, &self.key, &json!({"routes": [{"destination": destination}]})) {
+            rule.get("route").report(&why);
+            return Value::Null;
+        }
+
+        let key = Key::new(&self.key.namespace, &format!("{:.200}-rule-{position}", rule.source.key.name));
+        let name = output.add(&TRAFFIC_POLICY, &key, spec);
+        filter(
+            "ExtensionRef",
+            "extensionRef",
+            json!({"group": TRAFFIC_POLICY.group, "kind": TRAFFIC_POLICY.kind, "name": name}),
+        )
+    }
+}
+
+/// The match of an HTTPRoute, without the conditions that cannot be converted.
+fn condition(given: &Field<'_>) -> Value {
+    given.get("name").text();
+    for name in ["sourceLabels", "sourceNamespace"] {
+        given.get(name).refuse_if_set("use callers in a ServiceRouter");
+    }
+
+    let mut condition = json!({"path": path(given).unwrap_or_else(any_path)});
+    let method = given.get("method").get("exact");
+    match method.text() {
+        Some(name) if METHODS.contains(&name) => condition["method"] = name.into(),
+        _ => method.refuse_if_set("expected a standard HTTP method"),
+    }
+
+    let mut headers = given.get("headers").entries();
+    if given.get("authority").is_set() {
+        headers.push(("host", given.get("authority")));
+    }
+    for (list, fields) in [("headers", headers), ("queryParams", given.get("queryParams").entries())] {
+        condition[list] = fields.iter().filter_map(|(name, field)| value_match(name, field)).collect();
+    }
+    without_empty(condition)
+}
+
+fn any_path() -> Value {
+    json!({"type": "PathPrefix", "value": "/"})
+}
+
+fn path(given: &Field<'_>) -> Option<Value> {
+    let uri = given.get("uri");
+    let ignores_case = given.get("ignoreUriCase").flag() == Some(true);
+    for (name, kind, rest) in [("exact", "Exact", ""), ("prefix", "PathPrefix", ".*")] {
+        let Some(value) = uri.get(name).text() else { continue };
+        if ignores_case {
+            return regex(&uri, &format!("{}{rest}", in_any_case(value)));
+        }
+        // The Gateway API rejects such paths, except in a regular expression.
+        let is_plain = value.chars().all(|letter| letter.is_ascii_alphanumeric() || "-/._~:@+,=".contains(letter));
+        if !is_plain || !value.starts_with('/') || value.contains("//") || value.contains("./") || value.ends_with('.')
+        {
+            return regex(&uri, &format!("{}{rest}", literal(value)));
+        }
+        return Some(json!({"type": kind, "value": value}));
+    }
+    regex(&uri, uri.get("regex").text()?)
+}
+
+fn in_any_case(text: &str) -> String {
+    let mut pattern = String::new();
+    for letter in literal(text).chars() {
+        if letter.is_ascii_alphabetic() {
+            pattern.extend(['[', letter.to_ascii_lowercase(), letter.to_ascii_uppercase(), ']']);
+        } else {
+            pattern.push(letter);
+        }
+    }
+    pattern
+}
+
+fn value_match(name: &str, given: &Field<'_>) -> Option<Value> {
+    if name.starts_with(['@', ':']) {
+        given.refuse("routes cannot match JWT claims or pseudo-headers");
+        return None;
+    }
+
+    let mut converted = match (given.get("exact").text(), given.get("regex").text()) {
+        (Some(""), _) => regex(given, "^$")?,
+        (Some(value), _) => json!({"type": "Exact", "value": value}),
+        (None, Some(pattern)) if pattern != "*" => regex(given, pattern)?,
+        (None, _) => regex(given, &format!("{}.*", literal(given.get("prefix").text().unwrap_or_default())))?,
+    };
+    converted["name"] = name.into();
+    Some(converted)
+}
+
+fn regex(given: &Field<'_>, pattern: &str) -> Option<Value> {
+    if pattern.is_empty() || weft_model::re2::translate(pattern).is_none() {
+        given.report("weft's proxies do not support this regular expression");
+        return None;
+    }
+    Some(json!({"type": "RegularExpression", "value": pattern}))
+}
+
+/// A filter; null if it has no settings.
+fn filter(kind: &str, field: &str, settings: Value) -> Value {
+    let settings = without_empty(settings);
+    if settings.is_null() { settings } else { json!({"type": kind, field: settings}) }
+}
+
+fn without_empty(mut value: Value) -> Value {
+    remove_empty(&mut value);
+    value
+}
+
+fn header_filters(headers: &Field<'_>) -> Vec<Value> {
+    vec![
+        filter("RequestHeaderModifier", "requestHeaderModifier", header_changes(&headers.get("request"))),
+        filter("ResponseHeaderModifier", "responseHeaderModifier", header_changes(&headers.get("response"))),
+    ]
+}
+
+fn header_changes(given: &Field<'_>) -> Value {
+    let mut changes = json!({"remove": given.get("remove").texts()});
+    for operation in ["set", "add"] {
+        let mut headers = Vec::new();
+        for (name, field) in given.get(operation).entries() {
+            let value = field.text().unwrap_or_default();
+            if value.is_empty() || value.replace("%%", "").contains('%') {
+                field.report("an HTTPRoute takes neither empty values nor Envoy's variables");
+            }
+            headers.push(json!({"name": name, "value": value.replace("%%", "%")}));
+        }
+        changes[operation] = headers.into();
+    }
+    changes
+}
+
+fn redirect(given: &Field<'_>) -> Value {
+    let settings = json!({
+        "scheme": given.get("scheme").text(),
+        "hostname": host(&given.get("authority")),
+        "port": given.get("port").port(),
+        "path": given.get("uri").text().map(full_path),
+        "statusCode": given.get("redirectCode").number().unwrap_or(301),
+    });
+    filter("RequestRedirect", "requestRedirect", settings)
+}
+
+/// Istio replaces what the rule has matched: a prefix, or else the whole path.
+fn rewrite(given: &Field<'_>, condition: &Value) -> Value {
+    let uri = given.get("uri");
+    let path = match (uri.text(), condition["path"]["type"].as_str()) {
+        (Some(new), Some("PathPrefix")) => json!({"type": "ReplacePrefixMatch", "replacePrefixMatch": new}),
+        (Some(new), Some("Exact")) => full_path(new),
+        _ => {
+            uri.refuse_if_set("only a case-sensitive exact path or prefix can be rewritten");
+            Value::Null
+        }
+    };
+    filter("URLRewrite", "urlRewrite", json!({"hostname": host(&given.get("authority")), "path": path}))
+}
+
+fn full_path(path: &str) -> Value {
+    json!({"type": "ReplaceFullPath", "replaceFullPath": path})
+}
+
+fn host(authority: &Field<'_>) -> Option<String> {
+    let host = authority.text()?;
+    if host.contains(':') {
+        authority.report("an HTTPRoute takes a host name without a port");
+    }
+    Some(host.to_lowercase())
+}
+
+fn cors(given: &Field<'_>) -> Value {
+    let mut origins = given.get("allowOrigin").texts();
+    for origin in given.get("allowOrigins").items() {
+        origins.extend(origin.get("exact").text());
+    }
+    if origins.iter().any(|origin| *origin != "*" && origin.contains('*')) {
+        given.report("a * inside an origin is a wildcard in weft, but not in Istio");
+    }
+
+    let settings = json!({
+        "allowOrigins": origins,
+        "allowMethods": given.get("allowMethods").texts(),
+        "allowHeaders": given.get("allowHeaders").texts(),
+        "exposeHeaders": given.get("exposeHeaders").texts(),
+        "allowCredentials": given.get("allowCredentials").flag(),
+        "maxAge": given.get("maxAge").duration().map(|age| age.as_secs().max(1)),
+    });
+    filter("CORS", "cors", settings)
+}
+
+fn percentage(given: &Field<'_>) -> Option<f64> {
+    given.is_set().then(|| given.get("value").percent().unwrap_or(0.0))
+}
+
+/// Without a percentage, a fault of Istio affects no request.
+fn fault(given: &Field<'_>) -> Value {
+    let delay = given.get("delay");
+    let abort = given.get("abort");
+    let parts = [
+        ("delay", json!({"duration": delay.get("fixedDelay").duration_text()})),
+        ("abort", json!({"status": abort.get("httpStatus").number()})),
+    ];
+
+    let mut fault = Value::Null;
+    for (name, mut part) in parts {
+        let given = given.get(name);
+        let percent = percentage(&given.get("percentage")).or(given.get("percent").percent()).unwrap_or(0.0);
+        if percent > 0.0 {
+            part["percent"] = percent.into();
+            fault[name] = part;
+        }
+    }
+    fault
+}
+
+fn retry(given: &Field<'_>) -> Value {
+    let mut conditions = Vec::new();
+    let mut statuses = Vec::new();
+    for condition in given.get("retryOn").text().unwrap_or(DEFAULT_RETRY_ON).split(',').map(str::trim) {
+        match condition.parse::<u16>() {
+            Ok(status) => statuses.push(status),
+            Err(_) if condition == "retriable-status-codes" => {}
+            Err(_) => conditions.push(condition),
+        }
+    }
+
+    let attempts = given.get("attempts").number().unwrap_or(0);
+    let retry = json!({
+        "numRetries": attempts,
+        "perTryTimeout": given.get("perTryTimeout").duration_text(),
+        "retryOn": conditions,
+        "retryOnStatusCodes": statuses,
+        "retryBackOff": {"base": given.get("backoff").duration_text()},
+        // Unlike weft, Istio also retries requests that are not idempotent.
+        "retryMethods": ["GET", "HEAD", "OPTIONS", "PUT", "DELETE", "POST", "PATCH"],
+    });
+    if attempts == 0 { Value::Null } else { retry }
+}

@@ -1,0 +1,120 @@
+//! Converts a `ServiceEntry` into a direct destination with intentions for each host and port.
+
+use serde_json::json;
+use weft_model::config_entry::Kind;
+
+use super::exported_to;
+use crate::gateway_api::hostnames::intersection;
+use crate::istio::field::Field;
+use crate::istio::input::Input;
+use crate::istio::output::{Output, label};
+use crate::kubernetes::Key;
+
+/// Entries for the same address and port share a destination, because between two a denial would win.
+struct Destination<'a> {
+    spec: Field<'a>,
+    address: &'a str,
+    port: u16,
+    /// The namespaces that may connect, where `*` stands for all.
+    namespaces: Vec<&'a str>,
+}
+
+pub(super) fn convert(input: &Input<'_>, output: &mut Output) {
+    let mut destinations = Vec::<Destination<'_>>::new();
+    for spec in input.specs("ServiceEntry") {
+        for new in read(input, &spec) {
+            match destinations.iter_mut().find(|known| known.address == new.address && known.port == new.port) {
+                Some(known) => known.namespaces.extend(new.namespaces),
+                None => destinations.push(new),
+            }
+        }
+    }
+
+    for destination in destinations {
+        if let Err(why) = print(&destination, &input.options.weft_namespace, output) {
+            destination.spec.get("hosts").report(&why);
+        }
+    }
+}
+
+fn read<'a>(input: &Input<'_>, spec: &Field<'a>) -> Vec<Destination<'a>> {
+    if spec.get("location").text().is_some_and(|location| location != "MESH_EXTERNAL") {
+        spec.refuse("only MESH_EXTERNAL is converted: join the machines to the mesh instead");
+        return Vec::new();
+    }
+
+    let mut addresses = spec.get("hosts").texts();
+    for host in &addresses {
+        check_direct(input, spec, host);
+    }
+    let networks = spec.get("addresses").texts();
+    match spec.get("resolution").text().unwrap_or("NONE") {
+        "NONE" | "DNS" | "DNS_ROUND_ROBIN" | "DYNAMIC_DNS" if networks.is_empty() => {}
+        "NONE" => addresses = networks,
+        _ => spec.get("resolution").report("weft cannot give an outside host other addresses than DNS does"),
+    }
+
+    let mut ports = Vec::new();
+    for port in spec.get("ports").items() {
+        port.get("name").text();
+        if port.get("protocol").text().is_some_and(|protocol| protocol.eq_ignore_ascii_case("UDP")) {
+            port.report("UDP bypasses the proxy");
+        }
+        let number = port.get("number").port();
+        if port.get("targetPort").port().is_some_and(|target| Some(target) != number) {
+            port.get("targetPort").report("a sidecar connects to the port that the application dials");
+        }
+        ports.extend(number);
+    }
+    if ports.is_empty() || addresses.is_empty() {
+        spec.report("expected hosts and ports");
+    }
+
+    let mut namespaces = exported_to(spec).unwrap_or_else(|| vec!["*"]);
+    if !spec.source.root().is_converted() {
+        spec.report("connections to these hosts and ports are denied");
+        namespaces.clear();
+    }
+
+    let mut destinations = Vec::new();
+    for address in addresses {
+        for &port in &ports {
+            destinations.push(Destination { spec: spec.clone(), address, port, namespaces: namespaces.clone() });
+        }
+    }
+    destinations
+}
+
+/// Reports a host whose calls Istio may encrypt, or send through an egress gateway. A direct call would bypass that.
+fn check_direct(input: &Input<'_>, spec: &Field<'_>, host: &str) {
+    for other in [input.specs("VirtualService"), input.specs("DestinationRule")].concat() {
+        let mut hosts = other.get("hosts").texts();
+        hosts.extend(other.get("host").text());
+        let gateways = other.get("gateways").texts();
+
+        let is_for_sidecars = gateways.is_empty() || gateways.contains(&"mesh");
+        if is_for_sidecars && hosts.iter().any(|name| intersection(name, host).is_some()) && !other.is_converted() {
+            let source = other.source;
+            spec.get("hosts").report(&format!("the {} {} for {host} is not converted", source.kind, source.key));
+        }
+    }
+}
+
+fn print(destination: &Destination<'_>, weft_namespace: &str, output: &mut Output) -> Result<(), String> {
+    let Destination { address, port, namespaces, .. } = destination;
+    let key = Key::new(weft_namespace, &label(&format!("egress-{address}-{port}")));
+    let defaults = json!({"destination": {"addresses": [address], "port": port, "direct": true}});
+    output.add_entry(Kind::ServiceDefaults, &key, defaults)?;
+
+    let action = if namespaces.contains(&"*") { "allow" } else { "deny" };
+    let mut sources = vec![json!({"name": "*", "namespace": "*", "action": action})];
+    for namespace in namespaces {
+        let source = json!({"name": "*", "namespace": namespace, "action": "allow"});
+        if !sources.contains(&source) {
+            sources.push(source);
+        }
+    }
+    output
+        .add_entry(Kind::ServiceIntentions, &key, json!({"destination": {"name": key.name}, "sources": sources}))
+        .map(drop)
+}
