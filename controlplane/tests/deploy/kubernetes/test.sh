@@ -30,6 +30,9 @@ if [ "${1:-}" = full ]; then
     run node k8s_node::federation --nocapture
     NODES=1 run node k8s_node::recovery --nocapture
     NODES=1 run node k8s_node::restricted --nocapture
+    for proxies in sidecars node-proxies; do
+        controlplane/tests/deploy/kubernetes/cluster.sh node controlplane/tests/deploy/kubernetes/mixed.sh $proxies
+    done
     WEFT_PROGRAMS=$(controlplane/tests/deploy/kubernetes/programs.sh)
     export WEFT_PROGRAMS
     for test in moving_in node_proxies lost_node flagger; do run node k8s_node::$test --nocapture; done
