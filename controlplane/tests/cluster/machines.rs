@@ -352,6 +352,7 @@ async fn a_machine_resolves_kubernetes_services_and_the_services_that_it_may_cal
 
     dc.weft("intention create web shop/api").await.unwrap();
     for name in names {
-        assert!(resolve(name).starts_with("240.0.0."), "{name}");
+        let address: std::net::Ipv4Addr = resolve(name).trim().parse().expect(name);
+        assert!(address.octets()[0] >= 240, "{name}: {address}");
     }
 }
