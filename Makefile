@@ -43,6 +43,7 @@ stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ, a mail server a
 
 vm: $(if $(WEFT_BIN),setup,dist) ## test a transparent machine in a virtual machine with Debian 13 and firewalld; SYSTEM=oldest: Linux 5.10
 	@$(ENV); $(DEPLOY_TESTS)/vm/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft}" $(or $(SYSTEM),current)
+	@$(ENV); $(DEPLOY_TESTS)/vm/newer-nft.sh
 
 compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out through restarts
 	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"

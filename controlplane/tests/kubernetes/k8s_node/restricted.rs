@@ -17,7 +17,12 @@ pub(super) const CONTAINER: &str = "image: test/app:1, securityContext: {runAsNo
 async fn pods_without_privileges_are_redirected() {
     let _diagnosis = Diagnosis;
     let files = sh(FILES_OF_NODE).await;
-    sh(&format!("weft k8s install {VALUES} {SMALL} {CLOSED} {CNI} --set connectInject.cni.enabled=true")).await;
+
+    // The runtime cannot create an agent with this directory, and the check repeats its reason.
+    let cni = "--set connectInject.cni.enabled=true,connectInject.cni.cniNetnsDir=/run/cluster/netns";
+    sh(&format!("weft k8s install {VALUES} {SMALL} {CLOSED} {CNI} {cni} --wait 0s")).await;
+    until_prints("weft k8s check", "not a shared or slave mount").await;
+    sh("weft k8s install --set connectInject.cni.cniNetnsDir=/run/netns").await;
     until_prints("cat /run/cluster/node-1/cni/*", "weft-cni").await;
     add_to_mesh("shop").await;
     sh("kubectl label namespace shop pod-security.kubernetes.io/enforce=restricted
