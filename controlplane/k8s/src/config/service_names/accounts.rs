@@ -113,7 +113,7 @@ impl Accounts {
         let namespaces: Vec<_> =
             namespaces.filter(|namespace| mirrors.contains(cluster.mirror(settings, namespace.name()))).collect();
         let services = namespaces.iter().flat_map(|namespace| in_namespace(&cluster.services, namespace.name()));
-        let index = ServiceIndex::of(services.map(|(_, service)| service));
+        let index = ServiceIndex::of(services.filter_map(|(key, _)| cluster.services.get(key)));
 
         let mut pods = Pods::default();
         for namespace in &namespaces {
