@@ -27,7 +27,7 @@ pub(super) struct Parent<'a> {
 }
 
 impl Parent<'_> {
-    const fn is_gateway(self) -> bool {
+    pub(super) const fn is_gateway(self) -> bool {
         self.protocol.is_none()
     }
 }
@@ -41,7 +41,7 @@ pub(super) struct Share {
 }
 
 /// A route of a `service-router`.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(super) struct Compiled {
     pub(super) precedence: Precedence,
     pub(super) route: Value,

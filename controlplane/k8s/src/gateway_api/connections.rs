@@ -1,10 +1,10 @@
-//! Compiles a TCPRoute or a TLSRoute for a Gateway into the `Services` of a `tcp-route`.
+//! Compiles a TCPRoute or a TLSRoute into weighted services: those of a Gateway's `tcp-route`, or of a Service's splitter.
 
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use weft_model::config_entry::Kind;
 
 use super::Planner;
-use super::backends::{self, Compiled, Parent};
+use super::backends::{self, Compiled, Parent, Share};
 use super::route::{Attachment, Route};
 use crate::config::conditions::Fault;
 use crate::kubernetes::api::Service;
@@ -17,6 +17,30 @@ pub(super) fn compile(
     route: &Route,
     parent: Parent<'_>,
 ) -> (Vec<Compiled>, Attachment) {
+    let (services, attachment) = weighted_services(planner, route, parent);
+    let route = services.into_iter().map(|(name, weight)| json!({"Name": name, "Weight": weight})).collect();
+    (vec![Compiled { route, ..Compiled::default() }], attachment)
+}
+
+/// Compiles a TCPRoute into the fields of a `service-splitter`, and returns them with the route's status.
+pub(super) fn splitter(planner: &mut Planner<'_, '_, '_>, route: &Route, parent: Parent<'_>) -> (Value, Attachment) {
+    let (mut services, attachment) = weighted_services(planner, route, parent);
+    if services.is_empty() {
+        services.push((nowhere(planner, parent.source), 1));
+    }
+
+    let share = |(target, weight): (String, u64)| Share { target, weight: weight as f64, fields: Map::new() };
+    let mut fields = backends::splitter(services.into_iter().map(share));
+    fields["Connections"] = json!(true);
+    (fields, attachment)
+}
+
+/// The names and weights of a route's backends; none if no valid one gets connections.
+fn weighted_services(
+    planner: &mut Planner<'_, '_, '_>,
+    route: &Route,
+    parent: Parent<'_>,
+) -> (Vec<(String, u64)>, Attachment) {
     let mut attachment = Attachment { source: parent.source.to_owned(), ..Attachment::default() };
     let mut shares = Vec::new();
     // The Gateway API allows one rule.
@@ -28,8 +52,9 @@ pub(super) fn compile(
         shares.push((name, reference.weight.unwrap_or(1)));
     }
 
-    shares.retain(|(_, weight)| *weight > 0);
-    if shares.iter().all(|(name, _)| name.is_none()) {
+    // The clusters of a Service's idle backends stay, so that their connections can finish.
+    shares.retain(|(_, weight)| *weight > 0 || !parent.is_gateway());
+    if shares.iter().all(|(name, weight)| name.is_none() || *weight == 0) {
         shares.clear();
     }
 
@@ -37,16 +62,15 @@ pub(super) fn compile(
     for (name, weight) in shares {
         // An invalid backend keeps its share: a service without instances closes these connections.
         let name = name.unwrap_or_else(|| nowhere(planner, parent.source));
-        services.push(json!({"Name": name, "Weight": weight}));
+        services.push((name, weight));
     }
-    let route = Value::from(services);
-    (vec![Compiled { precedence: Default::default(), route, protocol: None }], attachment)
+    (services, attachment)
 }
 
 /// A service without instances, which closes the connections of invalid backends.
 fn nowhere(planner: &mut Planner<'_, '_, '_>, source: &str) -> String {
     let name = format!("{}_invalid-backend-{}", planner.settings.owner(), names::digest(source, 12));
-    // Another route of the Gateway may have added the entry.
+    // Another route of the parent may have added the entry.
     let _ = planner.entries.add(Kind::ServiceDefaults, &name, source, json!({"Protocol": "tcp"}));
     name
 }

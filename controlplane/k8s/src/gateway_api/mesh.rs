@@ -1,4 +1,5 @@
-//! Routes whose parent is a Service (GAMMA). They become the `service-router` that gets the calls to the Service.
+//! Routes whose parent is a Service (GAMMA). They become the `service-router` that gets the calls to the Service, or
+//! for a TCPRoute a `service-splitter`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -6,16 +7,16 @@ use std::rc::Rc;
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
-use super::Planner;
 use super::backends::{Compiled, Parent, Rules, compile, remove_splitters, splitters};
 use super::route::{Attachment, Route};
 use super::rule::{respond, router};
+use super::{Planner, connections};
 use crate::config::conditions::Fault;
 use crate::config::destinations::app_protocol;
 use crate::config::resources::source;
 use crate::kubernetes::Key;
 use crate::kubernetes::api::{ObjectRef, Service};
-use crate::kubernetes::resource::SERVICE;
+use crate::kubernetes::resource::{SERVICE, TCP_ROUTE, TLS_ROUTE};
 
 /// Identifies one parent reference of one route.
 #[derive(Clone, Copy)]
@@ -58,14 +59,27 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
     let mut consumers_by_service = BTreeMap::<Key, Consumers>::new();
     for (service, port, attached) in ports {
         let consumers = consumers_by_service.entry(service.key()).or_default();
-        match add_router(planner, routes, service, port, attached, consumers) {
+        let (mut winners, mut losers): (Vec<_>, Vec<_>) =
+            attached.iter().cloned().partition(|(position, _)| routes[position.route].is_http());
+
+        // Routes for requests take precedence over TCPRoutes, unless they are only those of other namespaces.
+        let has_producer =
+            winners.iter().any(|(position, _)| routes[position.route].object.namespace() == service.namespace());
+        let added: Result<Vec<_>, Fault> =
+            if !has_producer && let Some(oldest) = losers.first().map(|(position, _)| position.route) {
+                (winners, losers) = attached.iter().cloned().partition(|(position, _)| position.route == oldest);
+                let added = add_splitter(planner, &routes[oldest], service, port);
+                added.map(|attachment| winners.iter().map(|(position, _)| (*position, attachment.clone())).collect())
+            } else {
+                add_router(planner, routes, service, port, &winners, consumers)
+            };
+
+        match added {
             Ok(added) => attachments.extend(added),
-            Err(fault) => {
-                for (position, _) in attached {
-                    attachments.push((*position, Attachment::refused(fault.clone())));
-                }
-            }
+            Err(fault) => attachments.extend(refuse_all(&winners, &fault)),
         }
+        let why = format!("another route takes precedence on the port {port} of the Service {}", service.key());
+        attachments.extend(refuse_all(&losers, &Fault::new("Conflicted", why)));
     }
 
     // A route is accepted if one port of its parent takes it. Refusals come first, so they are overwritten.
@@ -73,6 +87,10 @@ pub(super) fn plan(planner: &mut Planner<'_, '_, '_>, routes: &mut [Route]) {
     for (position, attachment) in attachments {
         routes[position.route].parents.insert(position.parent, attachment);
     }
+}
+
+fn refuse_all(attached: &[(Position, Rc<Rules>)], fault: &Fault) -> Vec<(Position, Attachment)> {
+    attached.iter().map(|(position, _)| (*position, Attachment::refused(fault.clone()))).collect()
 }
 
 /// Groups routes by the Service ports to which they apply. Invalid routes and parent references are added to `refusals`.
@@ -118,20 +136,26 @@ fn is_named_after_mesh_service(planner: &Planner<'_, '_, '_>, service: &Service)
 /// The ports of a Service to which a route applies. Without a port in the reference, these are the ones that declare
 /// the route's protocol and the default ones: other ports may not speak HTTP.
 ///
-/// Refuses TCPRoutes and TLSRoutes, routes from namespaces outside the mesh, and Services without a cluster IP.
+/// A TCPRoute takes all ports. Refuses TLSRoutes, routes from namespaces outside the mesh, and Services without a cluster IP.
 fn parent_ports(
     planner: &Planner<'_, '_, '_>,
     route: &Route,
     key: &Key,
     reference: &ObjectRef,
 ) -> Result<Vec<u16>, Fault> {
-    if !route.is_http() {
+    if route.resource == TLS_ROUTE {
         return Err(Fault::new(
             "UnsupportedValue",
             format!("the parent of a {} must be a Gateway", route.resource.kind),
         ));
     }
     let namespace = route.object.namespace();
+    if route.resource == TCP_ROUTE && namespace != key.namespace {
+        return Err(Fault::new(
+            "UnsupportedValue",
+            format!("a TCPRoute must be in the namespace of its Service {key}"),
+        ));
+    }
     if planner.cluster.mesh_namespace(planner.settings, namespace).is_none() {
         return Err(Fault::new(
             "NotAllowedByListeners",
@@ -146,7 +170,8 @@ fn parent_ports(
     }
 
     if reference.port.is_none() && reference.section_name.is_none() {
-        let ports = implied_ports(planner, route, service);
+        let ports =
+            if route.is_http() { implied_ports(planner, route, service) } else { service.tcp_port_numbers().collect() };
         return if ports.is_empty() { Err(missing(format!("the Service {key} has no TCP port"))) } else { Ok(ports) };
     }
 
@@ -171,6 +196,26 @@ fn implied_ports(planner: &Planner<'_, '_, '_>, route: &Route, service: &Service
     }
     ports.extend(default.into_iter().filter(|port| declared(*port).is_none()));
     ports
+}
+
+/// Adds the splitter that gets the connections to a Service's port, and returns the status of its TCPRoute.
+fn add_splitter(
+    planner: &mut Planner<'_, '_, '_>,
+    route: &Route,
+    service: &Service,
+    port: u16,
+) -> Result<Attachment, Fault> {
+    let source = source(&SERVICE, service);
+    let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some("tcp") };
+    let (fields, attachment) = connections::splitter(planner, route, parent);
+
+    let name = format!("{}_splits-{port}", planner.destinations.alias(service));
+    planner
+        .entries
+        .add_virtual((Kind::ServiceSplitter, fields), &name, "tcp", &source)
+        .map_err(Fault::with("Conflicted"))?;
+    planner.destinations.set_router(service, port, name, "tcp".to_owned());
+    Ok(attachment)
 }
 
 /// Adds the router of a Service's port, and returns the status of each of its routes.

@@ -1,5 +1,5 @@
-//! The Gateway API: HTTPRoute and GRPCRoute, whose parents are Services (GAMMA) or Gateways, and the TLSRoutes,
-//! TCPRoutes and BackendTLSPolicies of Gateways.
+//! The Gateway API: HTTPRoute, GRPCRoute and TCPRoute, whose parents are Services (GAMMA) or Gateways, and the
+//! TLSRoutes and BackendTLSPolicies of Gateways.
 //!
 //! ```text
 //! route ─> rules ─> routes of a service-router ─┬─ of the parent Service                        (mesh.rs)

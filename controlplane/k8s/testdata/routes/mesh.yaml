@@ -168,3 +168,13 @@ objects:
 entries: [{Kind: service-defaults, Name: mail, Protocol: grpc}]
 status: {partly: ResolvedRefs=UnsupportedProtocol PartiallyInvalid=UnsupportedValue, wholly: Accepted=UnsupportedValue}
 requests: {GET api/ from web: api/v1, GET api/auth from web: 500, GET api/grpc from web: 500, GET cart/ from web: cart}
+---
+name: the oldest TCPRoute splits the connections of a port without routes for requests
+objects:
+  - {kind: TCPRoute, name: old, spec: {parentRefs: [{group: "", kind: Service, name: api}], rules: [{backendRefs: [{name: v1, port: 80, weight: 4}, {name: mail, port: 80}]}]}}
+  - {kind: TCPRoute, name: new, spec: {parentRefs: [{group: "", kind: Service, name: api}, {group: "", kind: Service, name: cart}], rules: [{backendRefs: [{name: v2, port: 80}]}]}}
+  - {kind: HTTPRoute, name: http, spec: {parentRefs: [{group: "", kind: Service, name: cart}], rules: [{backendRefs: [{name: cart, port: 80}]}]}}
+  - {kind: TCPRoute, name: other/stranger, spec: {parentRefs: [{group: "", kind: Service, name: web, namespace: shop}], rules: [{backendRefs: [{name: far, port: 80}]}]}}
+  - {kind: HTTPRoute, name: other/consumer, spec: {parentRefs: [{group: "", kind: Service, name: api, namespace: shop}], rules: [{backendRefs: [{name: far, port: 80}]}]}}
+status: {old: ok, new: Accepted=Conflicted; Accepted=Conflicted, http: ok, stranger: Accepted=UnsupportedValue, consumer: Accepted=Conflicted}
+requests: {GET api/ from web: "api/v1 80%, mail 20%", GET cart/ from web: cart, GET web/ from cart: web}

@@ -65,7 +65,7 @@ objects:
   - {kind: Gateway, name: edge, spec: {listeners: [{name: tcp, port: 25, protocol: TCP}, {name: http, port: 80, protocol: HTTP}]}}
   - {kind: TCPRoute, name: old, spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{name: mail, port: 80, weight: 7}, {name: gone, port: 80, weight: 3}, {name: cart, port: 80, weight: 0}]}]}}
   - {kind: TCPRoute, name: new, spec: {parentRefs: [{name: edge}, {name: edge, port: 80}, {group: "", kind: Service, name: web}], rules: [{backendRefs: [{name: cart, port: 80}]}]}}
-status: {edge: ok; tcp(2) ok; http(0) ok, old: ResolvedRefs=BackendNotFound, new: ok; Accepted=NotAllowedByListeners; Accepted=UnsupportedValue}
+status: {edge: ok; tcp(2) ok; http(0) ok, old: ResolvedRefs=BackendNotFound, new: ok; Accepted=NotAllowedByListeners; ok}
 requests: {"GET :25/": mail*7 invalid*3}
 ---
 name: a backend with an invalid policy gets no requests
