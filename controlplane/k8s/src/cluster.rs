@@ -13,7 +13,7 @@ use crate::kubernetes::api::{
 };
 use crate::kubernetes::resource::{
     BACKEND_TLS_POLICY, ENDPOINT_SLICE, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, NODE, POD,
-    REFERENCE_GRANT, SERVICE, SERVICE_ACCOUNT, TCP_ROUTE, TLS_ROUTE,
+    REFERENCE_GRANT, SERVICE, SERVICE_ACCOUNT, TCP_ROUTE, TLS_ROUTE, TRAFFIC_POLICY,
 };
 use crate::kubernetes::watch::{Table, Watch, changes, in_namespace};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
@@ -172,6 +172,7 @@ pub(crate) async fn watch(
         watches.start(GATEWAY_CLASS, Object::into_typed, |cluster| &mut cluster.gateway_classes);
         watches.start(GATEWAY, Object::into_typed, |cluster| &mut cluster.gateways);
         watches.start(BACKEND_TLS_POLICY, Object::into_typed, |cluster| &mut cluster.tls_policies);
+        watches.start(TRAFFIC_POLICY, |object| object, |cluster| cluster.custom.entry(TRAFFIC_POLICY).or_default());
         watches.start(REFERENCE_GRANT, Object::into_typed, |cluster| &mut cluster.grants);
         for kind in [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE] {
             watches.start(kind, Object::into_typed, move |cluster| cluster.routes.entry(kind).or_default());

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
-use crate::kubernetes::resource::ROUTING_KINDS;
+use crate::kubernetes::resource::{ROUTING_KINDS, TRAFFIC_POLICY};
 use crate::kubernetes::watch::Table;
 use crate::kubernetes::{Key, Object};
 use crate::lenient;
@@ -80,6 +80,7 @@ fn add(cluster: &mut Cluster, kind: &str, object: Object) {
         "GatewayClass" => insert(&mut cluster.gateway_classes, key, object.into_typed()),
         "Gateway" => insert(&mut cluster.gateways, key, object.into_typed()),
         "BackendTLSPolicy" => insert(&mut cluster.tls_policies, key, object.into_typed()),
+        "TrafficPolicy" => insert(cluster.custom.entry(TRAFFIC_POLICY).or_default(), key, object),
         "ReferenceGrant" => insert(&mut cluster.grants, key, object.into_typed()),
         "EndpointSlice" => {
             insert(&mut cluster.slices, key.clone(), crate::slices::Slice::read(&object));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, SourceRanges, SourceRule};
 use weft_model::names::namespace::split;
 
 use super::route::{Attachment, Route};
@@ -47,6 +47,26 @@ pub(super) struct Compiled {
     pub(super) route: Value,
     /// The protocol of the backends; `None` if the proxy answers the requests itself.
     pub(super) protocol: Option<String>,
+    /// The clients of a Gateway that may use the route.
+    pub(super) sources: SourceRule,
+    /// The host that the route matches at a Gateway; empty for all.
+    pub(super) host: String,
+}
+
+impl Compiled {
+    /// A route that answers the same requests with status 500.
+    pub(super) fn failing(&self) -> Self {
+        let route = rule::respond(self.route["Match"]["HTTP"].clone(), 500);
+        Self { precedence: self.precedence, route, ..Self::default() }.guarded()
+    }
+
+    /// Marks a route that fails in place of a restriction. Its list allows everybody, but makes a Gateway refuse the
+    /// ambiguous paths that could bypass the route.
+    pub(super) fn guarded(self) -> Self {
+        let everybody =
+            SourceRanges { allow: vec!["0.0.0.0/0".to_owned(), "::/0".to_owned()], ..SourceRanges::default() };
+        Self { sources: SourceRule::of([&everybody]), ..self }
+    }
 }
 
 /// The rules of a route, each with its matches and filters. A rule with an invalid match has no matches.
@@ -56,7 +76,7 @@ impl Rules {
     /// Reads the rules without a look at their backends.
     ///
     /// # Errors
-    /// No rule is valid.
+    /// No rule is valid. A route with a TrafficPolicy stays, so that no other route gets its requests.
     pub(super) fn read(route: &Route) -> Result<Self, Fault> {
         let read = |(position, rule): (usize, &RouteRule)| {
             let placed = |why| format!("rules[{position}]: {why}");
@@ -70,7 +90,9 @@ impl Rules {
         };
         let rules: Vec<_> = route.object.spec.rules.iter().enumerate().map(read).collect();
 
+        let mut all_filters = route.object.spec.rules.iter().flat_map(|rule| &rule.filters);
         if rules.iter().all(|(_, filters)| filters.is_err())
+            && all_filters.all(|filter| filter.traffic_policy().is_none())
             && let Some((_, Err(first))) = rules.first()
         {
             return Err(Fault::new("UnsupportedValue", first));
@@ -151,7 +173,12 @@ fn for_each_match(matches: &[Match], protocol: Option<&str>, routes: impl Fn(&Va
     let mut compiled = Vec::new();
     for Match { precedence, criteria } in matches {
         for route in routes(criteria) {
-            compiled.push(Compiled { precedence: *precedence, route, protocol: protocol.map(str::to_owned) });
+            compiled.push(Compiled {
+                precedence: *precedence,
+                route,
+                protocol: protocol.map(str::to_owned),
+                ..Compiled::default()
+            });
         }
     }
     compiled
@@ -173,16 +200,52 @@ impl Compiler<'_, '_, '_, '_> {
                 return fail_all();
             }
         };
+        let filters = self.with_policies(filters.clone()).map_err(Fault::with("InvalidExtensionRef"));
+        let Some(filters) = self.noted(filters) else { return fail_all().into_iter().map(Compiled::guarded).collect() };
+
+        let mut compiled = self.valid_rule(position, matches, &filters, failure).unwrap_or_else(fail_all);
+        for route in &mut compiled {
+            route.sources.clone_from(&filters.sources);
+        }
+        compiled
+    }
+
+    /// Adds the settings of a rule's TrafficPolicies to its filters.
+    fn with_policies(&mut self, mut filters: Filters) -> Result<Filters, String> {
+        if filters.policies.is_empty() {
+            return Ok(filters);
+        }
+
+        let keys: Vec<_> = filters.policies.iter().map(|name| Key::new(self.route.object.namespace(), name)).collect();
+        let combined = self.planner.traffic_policies.combine(&keys, self.parent.source)?;
+        if !combined.sources.is_open() && !self.parent.is_gateway() {
+            return Err("sourceRanges apply only to the routes of a Gateway: use intentions for a Service".to_owned());
+        }
+        if let Some(fault) = &combined.fault {
+            filters.destination.insert("Fault".to_owned(), weft_codec::json::value(fault));
+        }
+        Ok(Filters { sources: combined.sources, ..filters })
+    }
+
+    /// The routes of a rule with valid filters; `None` if no valid backend gets requests. The share of invalid backends gets
+    /// the status `failure`.
+    fn valid_rule(
+        &mut self,
+        position: usize,
+        matches: &[Match],
+        filters: &Filters,
+        failure: u16,
+    ) -> Option<Vec<Compiled>> {
         if filters.redirect.is_some() {
-            return for_each_match(matches, None, |criteria| filters.routes(criteria, &Map::new()));
+            return Some(for_each_match(matches, None, |criteria| filters.routes(criteria, &Map::new())));
         }
 
         let mut protocol = self.parent.protocol.map(str::to_owned);
-        let Some((mut target, failing_percent)) = self.backends(position, &mut protocol) else { return fail_all() };
+        let (mut target, failing_percent) = self.backends(position, &mut protocol)?;
         let mirrors = filters.mirrors.iter().filter_map(|mirror| self.mirror(mirror, &mut protocol)).collect();
         target.insert("Mirror".to_owned(), mirrors);
 
-        for_each_match(matches, protocol.as_deref(), |criteria| {
+        Some(for_each_match(matches, protocol.as_deref(), |criteria| {
             let mut routes = filters.routes(criteria, &target);
             // A route in front takes the share of the invalid backends.
             if failing_percent > 0.0 {
@@ -191,7 +254,7 @@ impl Compiler<'_, '_, '_, '_> {
                 routes.insert(0, rule::respond(share, failure));
             }
             routes
-        })
+        }))
     }
 
     /// The fields of a destination that lead to the backends of a rule, and the percentage of the requests whose backends

@@ -107,7 +107,11 @@ fn objects(settings: &Settings, gateway: &PlannedGateway, program: Program) -> [
     let numbers: BTreeSet<_> = accepted.map(|listener| listener.port).collect();
     let ports: Vec<_> =
         numbers.iter().map(|port| json!({"name": format!("port-{port}"), "port": port, "protocol": "TCP"})).collect();
-    let service = json!({"type": settings.gateways.service_type, "selector": selector, "ports": ports});
+    let mut service = json!({"type": settings.gateways.service_type, "selector": selector, "ports": ports});
+    // Otherwise kube-proxy gives every client the address of a node, which address lists would then judge.
+    if gateway.needs_client_addresses && settings.gateways.service_type != "ClusterIP" {
+        service["externalTrafficPolicy"] = json!("Local");
+    }
 
     [
         (SERVICE_ACCOUNT, json!({"metadata": metadata})),

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, SourceRanges, SourceRule};
 
 use super::backends::{Compiled, Parent, Rules, compile};
 use super::hostnames::{Specificity, intersection, specificity};
 use super::listeners::{Certificates, Listener, own_gateways};
 use super::ports::{ListenerRoutes, Port};
 use super::route::{Attachment, Route};
+use super::traffic_policy::Combined;
 use super::{Planner, class, connections};
 use crate::config::conditions::{Conditions, Fault};
 use crate::config::resources::source;
@@ -28,6 +29,8 @@ const ROUTE_BYTES_MAX: usize = 128 << 10;
 const GATEWAY_BYTES_MAX: usize = 700 << 10;
 /// What each host name of a TLSRoute counts as, for its listener and its `tcp-route`.
 const TCP_ROUTE_BYTES: usize = 1536;
+/// What routes with address lists count as besides these lists, for their own router and the one after it.
+const RESTRICTED_BYTES: usize = 2800;
 
 /// A Gateway, and what the plan has found out about it.
 pub(super) struct PlannedGateway {
@@ -41,6 +44,11 @@ pub(super) struct PlannedGateway {
     addresses: Vec<String>,
     /// The bytes of the routes that are attached.
     bytes: usize,
+    policy: Combined,
+    /// Why the Gateway's TrafficPolicies cannot be applied, so that it refuses all clients.
+    invalid_policy: Option<Fault>,
+    /// Whether the Gateway needs to see the addresses of its clients.
+    pub(super) needs_client_addresses: bool,
 }
 
 /// The hosts that a route has in common with a listener, each with the specificity of the route's own host name.
@@ -54,26 +62,12 @@ pub(super) fn plan(
 ) -> Vec<PlannedGateway> {
     let mut planned = Vec::new();
     for object in own_gateways(planner.settings, planner.cluster) {
-        let listeners = Listener::all(planner.cluster, object, certificates);
-        let class = planner.cluster.class_of(object);
-        let refusal = check(planner, object, class, &listeners).err();
-        let mut gateway = PlannedGateway {
-            object: Arc::clone(object),
-            refusal,
-            program: class.and_then(|class| class::program(class, planner.settings).ok()),
-            listeners,
-            addresses: addresses(planner, object),
-            bytes: 0,
-        };
-
+        let mut gateway = PlannedGateway::new(planner, certificates, object);
         let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
         for route in routes.iter_mut() {
             gateway.attach(planner, route, &mut by_listener);
         }
-        if gateway.refusal.is_none() {
-            gateway.refusal =
-                gateway.add_entries(planner, certificates, &by_listener).map_err(Fault::with("Invalid")).err();
-        }
+        gateway.finish(planner, certificates, &by_listener);
         planned.push(gateway);
     }
     planned
@@ -153,6 +147,45 @@ fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Gateway) -> Vec<String> {
 }
 
 impl PlannedGateway {
+    /// Checks a Gateway, which has no routes yet.
+    pub(super) fn new(planner: &mut Planner<'_, '_, '_>, certificates: &Certificates, object: &Arc<Gateway>) -> Self {
+        let policies = planner.traffic_policies.targeting(&object.key());
+        let (policy, invalid_policy) = match planner.traffic_policies.combine(&policies, &source(&GATEWAY, object)) {
+            Ok(policy) => (policy, None),
+            Err(why) => {
+                let closed = Combined { sources: SourceRule::of([&SourceRanges::nobody()]), ..Combined::default() };
+                (closed, Some(Fault::new("Invalid", format!("all clients are refused: {why}"))))
+            }
+        };
+
+        let listeners = Listener::all(planner.cluster, object, certificates);
+        let class = planner.cluster.class_of(object);
+        Self {
+            object: Arc::clone(object),
+            refusal: check(planner, object, class, &listeners).err(),
+            program: class.and_then(|class| class::program(class, planner.settings).ok()),
+            listeners,
+            addresses: addresses(planner, object),
+            bytes: 0,
+            needs_client_addresses: !policy.sources.is_open(),
+            policy,
+            invalid_policy,
+        }
+    }
+
+    /// Adds the config entries for the routes of the listeners, if the Gateway is accepted.
+    pub(super) fn finish(
+        &mut self,
+        planner: &mut Planner<'_, '_, '_>,
+        certificates: &Certificates,
+        by_listener: &[ListenerRoutes],
+    ) {
+        self.needs_client_addresses |= by_listener.iter().flatten().any(|(.., route)| !route.sources.is_open());
+        if self.refusal.is_none() {
+            self.refusal = self.add_entries(planner, certificates, by_listener).map_err(Fault::with("Invalid")).err();
+        }
+    }
+
     /// Attaches a route to the listeners that it names, if this Gateway is among its parents.
     ///
     /// The compiled routes go into `by_listener`, and the status into `route.parents`. A route that would exceed the
@@ -171,13 +204,20 @@ impl PlannedGateway {
         let hosts: BTreeMap<usize, Hosts> =
             selected.iter().filter_map(|(_, listeners)| listeners.clone().ok()).flatten().collect();
 
-        let (compiled, mut attachment) = match self.compile_route(planner, route, !hosts.is_empty()) {
+        let (mut compiled, mut attachment) = match self.compile_route(planner, route, !hosts.is_empty()) {
             Ok(compiled) => compiled,
             Err(fault) => (Vec::new(), Attachment::refused(fault)),
         };
         if let Err(fault) = self.reserve_bytes(route, &compiled, &hosts) {
-            attachment.refusal = Some(fault);
             super::backends::remove_splitters(planner.entries, &compiled);
+            // No open route may get the requests of one whose address lists have made it too large.
+            let is_restricted = compiled.iter().any(|route| !route.sources.is_open());
+            compiled = if is_restricted { compiled.iter().map(Compiled::failing).collect() } else { Vec::new() };
+            if is_restricted && self.reserve_bytes(route, &compiled, &hosts).is_ok() {
+                attachment.unresolved = Some(fault);
+            } else {
+                attachment.refusal = Some(fault);
+            }
         }
 
         if attachment.refusal.is_none() {
@@ -228,11 +268,15 @@ impl PlannedGateway {
         compiled: &[Compiled],
         hosts: &BTreeMap<usize, Hosts>,
     ) -> Result<(), Fault> {
-        let route_bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len()).sum();
+        let route_bytes = stored_size(compiled);
         let overhead = if route.is_http() { 16 } else { TCP_ROUTE_BYTES };
         let bytes: usize =
             hosts.values().flatten().map(|(_, host)| route_bytes + (host.len() + overhead) * compiled.len()).sum();
+        self.reserve(bytes)
+    }
 
+    /// Counts the bytes of one route, unless they exceed a limit.
+    pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), Fault> {
         if bytes > ROUTE_BYTES_MAX.min(GATEWAY_BYTES_MAX - self.bytes) {
             let why = format!(
                 "the matches of the route take {bytes} bytes for all its host names and listeners: a route may take \
@@ -313,6 +357,7 @@ impl PlannedGateway {
                 gateway: name,
                 prefix,
                 number,
+                policy: &self.policy,
             };
             ports.extend(port.add(listeners)?);
         }
@@ -351,7 +396,7 @@ impl PlannedGateway {
             Some(Fault::new("Invalid", "no listener is valid"))
         } else {
             // `deployed` has only the faults of failed deployments.
-            results.deployed.get(&object.key()).cloned()
+            results.deployed.get(&object.key()).or(self.invalid_policy.as_ref()).cloned()
         };
         let unaddressed = self
             .addresses
@@ -379,6 +424,19 @@ impl PlannedGateway {
     pub(super) fn key(&self) -> Key {
         self.object.key()
     }
+}
+
+/// What routes add to the entries of a Gateway for each host and listener, without the names of the hosts.
+pub(super) fn stored_size(compiled: &[Compiled]) -> usize {
+    let mut bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len()).sum();
+
+    let mut ordered = Vec::from_iter(compiled);
+    ordered.sort_by_key(|route| route.precedence);
+    ordered.dedup_by(|one, other| one.sources == other.sources);
+    for ranges in ordered.iter().filter_map(|route| route.sources.ranges()) {
+        bytes += RESTRICTED_BYTES + weft_codec::json::value(&ranges).to_string().len();
+    }
+    bytes
 }
 
 /// A route without host names has all hosts of the listener.

@@ -21,6 +21,7 @@ mod rule;
 #[cfg(test)]
 mod tests;
 mod tls_policy;
+mod traffic_policy;
 
 use std::sync::Arc;
 
@@ -29,6 +30,7 @@ use serde_json::{Value, json};
 pub(crate) use class::FINALIZER as CLASS_FINALIZER;
 pub(crate) use deployment::Deployed;
 pub(crate) use listeners::{Certificates, own_gateways, read_certificates};
+pub(crate) use traffic_policy::validate as validate_traffic_policy;
 
 use crate::cluster::Cluster;
 use crate::config::destinations::Destinations;
@@ -44,6 +46,7 @@ use crate::settings::Settings;
 use gateway::PlannedGateway;
 use route::Route;
 use tls_policy::TlsPolicies;
+use traffic_policy::TrafficPolicies;
 
 /// The objects of the Gateway API that are weft's, with what the plan has found out about them.
 pub(crate) struct Planned {
@@ -51,6 +54,7 @@ pub(crate) struct Planned {
     gateways: Vec<PlannedGateway>,
     routes: Vec<Route>,
     policies: TlsPolicies,
+    traffic_policies: TrafficPolicies,
 }
 
 /// What the parts of the plan read and write.
@@ -60,6 +64,7 @@ struct Planner<'a, 'd, 'e> {
     destinations: &'a mut Destinations<'d>,
     entries: &'a mut Entries<'e>,
     policies: TlsPolicies,
+    traffic_policies: TrafficPolicies,
 }
 
 /// Adds the config entries of all routes and Gateways.
@@ -71,13 +76,14 @@ pub(crate) fn plan(
     entries: &mut Entries<'_>,
 ) -> Planned {
     let policies = TlsPolicies::new(cluster, certificates);
-    let mut planner = Planner { settings, cluster, destinations, entries, policies };
+    let traffic_policies = TrafficPolicies::new(settings, cluster);
+    let mut planner = Planner { settings, cluster, destinations, entries, policies, traffic_policies };
     let mut routes = Route::all(settings, cluster);
     // The mesh comes first, because it needs equal protocols, and a Gateway accepts any.
     mesh::plan(&mut planner, &mut routes);
     let gateways = gateway::plan(&mut planner, certificates, &mut routes);
     let classes = cluster.gateway_classes.values().filter(|object| class::is_own(object)).cloned().collect();
-    Planned { classes, gateways, routes, policies: planner.policies }
+    Planned { classes, gateways, routes, policies: planner.policies, traffic_policies: planner.traffic_policies }
 }
 
 impl Planned {
@@ -93,6 +99,7 @@ impl Planned {
             .chain(gateways)
             .chain(self.routes.iter().map(|route| route.update(results)))
             .chain(self.policies.updates(&self.gateways, results))
+            .chain(self.traffic_policies.updates(&self.gateways, results))
             .collect()
     }
 }

@@ -1,15 +1,16 @@
 //! The config entries of one port of a Gateway: listeners of its `api-gateway`, each with a `tcp-route`, or with an
 //! `http-route` that leads to `service-router` entries in the order that the Gateway API demands.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META};
+use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META, SourceRule};
 
 use super::backends::Compiled;
-use super::hostnames::{Specificity, covers, specificity};
+use super::hostnames::{Specificity, covers, intersection, specificity};
 use super::listeners::{Certificates, Listener, secret_source};
 use super::rule::{RouteFields, respond, usual_port};
+use super::traffic_policy::Combined;
 use crate::config::entries::Entries;
 use crate::kubernetes::api::ListenerProtocol;
 use crate::kubernetes::resource::SECRET;
@@ -31,6 +32,8 @@ pub(super) struct Port<'a, 'e> {
     /// The beginning of the names of the port's entries.
     pub(super) prefix: String,
     pub(super) number: u16,
+    /// The TrafficPolicies of the Gateway.
+    pub(super) policy: &'a Combined,
 }
 
 impl Port<'_, '_> {
@@ -126,12 +129,17 @@ impl Port<'_, '_> {
     /// Adds routes, and returns the rules of an `http-route` that lead to them.
     fn routers(&mut self, suffix: &str, routes: Vec<Compiled>) -> Result<Vec<Value>, String> {
         let mut rules = Vec::new();
-        for (number, group) in by_protocol(routes).into_iter().enumerate() {
+        for (number, group) in grouped(routes).into_iter().enumerate() {
             let name = format!("{}{suffix}_{number}", self.prefix);
             let protocol = group.protocol.as_deref().unwrap_or("http");
             let router = super::rule::router(&json!(group.routes));
             self.entries.add_virtual((Kind::ServiceRouter, router), &name, protocol, self.source)?;
-            rules.push(json!({"Services": [{"Name": name}]}));
+
+            let mut rule = json!({"Services": [{"Name": name}]});
+            if let Some(ranges) = group.sources.ranges() {
+                rule["Filters"]["SourceRanges"] = weft_codec::json::value(&ranges);
+            }
+            rules.push(rule);
         }
         Ok(rules)
     }
@@ -182,7 +190,16 @@ impl Port<'_, '_> {
                 tls[field] = json!(value);
             }
         }
-        json!({"Name": self.section(server_name), "Port": self.number, "Protocol": protocol, "TLS": tls})
+
+        let mut listener =
+            json!({"Name": self.section(server_name), "Port": self.number, "Protocol": protocol, "TLS": tls});
+        if let Some(ranges) = self.policy.sources.ranges() {
+            listener["SourceRanges"] = weft_codec::json::value(&ranges);
+        }
+        if self.policy.has_grpc_web && protocol == "http" {
+            listener["GRPCWeb"] = json!(true);
+        }
+        listener
     }
 }
 
@@ -194,19 +211,21 @@ fn suffix(server_name: &str) -> String {
 /// The routes of a listener in the order of precedence. The last one answers all other requests for the listener's hosts.
 fn ordered((listener, routes): Attached<'_>) -> impl Iterator<Item = Compiled> {
     let mut routes = if listener.fault().is_none() { routes.clone() } else { Vec::new() };
-    routes.sort_by_key(|(rank, _, compiled)| (*rank, compiled.precedence));
+    // Different hosts of one rank have no request in common, so the routes of each can stay together.
+    routes.sort_by_cached_key(|(rank, host, compiled)| (*rank, host.clone(), compiled.precedence));
     let routes = routes.into_iter().map(move |(_, host, compiled)| with_port(for_host(compiled, &host), listener));
     routes.chain([not_found(&listener.hostname)])
 }
 
 fn not_found(host: &str) -> Compiled {
     let route = respond(json!({"PathPrefix": "/"}), 404);
-    for_host(Compiled { precedence: Default::default(), route, protocol: None }, host)
+    for_host(Compiled { route, ..Compiled::default() }, host)
 }
 
 fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
     if !host.is_empty() {
         compiled.route["Match"]["HTTP"]["Hosts"] = json!([host]);
+        host.clone_into(&mut compiled.host);
     }
     compiled
 }
@@ -226,14 +245,26 @@ fn with_port(mut compiled: Compiled, listener: &Listener) -> Compiled {
 struct RouteGroup {
     /// `None` if no route in the group requires a protocol.
     protocol: Option<String>,
+    sources: SourceRule,
+    /// The host of all routes, if some of its requests have address lists.
+    host: Option<String>,
     routes: Vec<Value>,
 }
 
-/// Splits routes wherever the protocol of their backends changes, because all targets of a router need the same protocol.
-fn by_protocol(routes: Vec<Compiled>) -> Vec<RouteGroup> {
+/// Splits routes wherever the protocol of their backends or their address lists change, because a router has one of each.
+///
+/// The gateway refuses ambiguous paths in a group that shares a host with address lists, so such a host has groups of its own.
+fn grouped(routes: Vec<Compiled>) -> Vec<RouteGroup> {
+    let restricted: BTreeSet<_> =
+        routes.iter().filter(|route| !route.sources.is_open()).map(|route| route.host.clone()).collect();
+
     let mut groups = Vec::<RouteGroup>::new();
-    for Compiled { route, protocol, .. } in routes {
+    for Compiled { route, protocol, sources, host, .. } in routes {
+        let is_restricted = restricted.iter().any(|other| intersection(&host, other).is_some());
+        let host = is_restricted.then_some(host);
         if let Some(group) = groups.last_mut()
+            && group.sources == sources
+            && group.host == host
             && (group.protocol.is_none() || protocol.is_none() || group.protocol == protocol)
         {
             if group.protocol.is_none() {
@@ -241,7 +272,7 @@ fn by_protocol(routes: Vec<Compiled>) -> Vec<RouteGroup> {
             }
             group.routes.push(route);
         } else {
-            groups.push(RouteGroup { protocol, routes: vec![route] });
+            groups.push(RouteGroup { protocol, sources, host, routes: vec![route] });
         }
     }
     groups

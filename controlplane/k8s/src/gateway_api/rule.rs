@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, SourceRule};
 
 use crate::config::kinds::checked;
 use crate::kubernetes::api::{
@@ -156,6 +156,10 @@ pub(super) struct Filters {
     pub(super) has_text_prefix: bool,
     /// The `requestMirror` of each such filter.
     pub(super) mirrors: Vec<MirrorFilter>,
+    /// The names of the rule's TrafficPolicies.
+    pub(super) policies: Vec<String>,
+    /// The clients that may use the rule.
+    pub(super) sources: SourceRule,
 }
 
 impl Filters {
@@ -168,6 +172,11 @@ impl Filters {
                 FilterType::RequestRedirect => filters.add_redirect(&filter.request_redirect),
                 FilterType::Cors => filters.cors = Some(cors(&filter.cors)),
                 FilterType::UrlRewrite => filters.add_rewrite(&filter.url_rewrite),
+                FilterType::ExtensionRef => {
+                    let name =
+                        filter.traffic_policy().ok_or("an ExtensionRef must name a TrafficPolicy of weft.internal")?;
+                    filters.policies.push(name.to_owned());
+                }
                 FilterType::RequestHeaderModifier | FilterType::ResponseHeaderModifier | FilterType::Other(_) => {
                     let (field, changes) = header_changes(filter)?;
                     filters.destination.insert(field, changes);

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_mesh::request::Request;
-use weft_mesh::routing::{Action, Criteria, Respond, Route};
-use weft_model::config_entry::{ApiGateway, Kind, TcpRoute};
+use weft_mesh::routing::{Action, Criteria, Respond, Route, Routing, decide};
+use weft_model::config_entry::{ApiGateway, Kind, SourceRanges, TcpRoute, source_network};
 use weft_state::StateView;
 
 use super::Certificates;
@@ -135,7 +135,35 @@ fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option
     // Proxies answer 404 if no route matches.
     let action = Action::Respond(Respond { status: 404, body: String::new(), headers: Vec::new() });
     let unmatched = Route { name: String::new(), criteria: Criteria::any(), callers: Vec::new(), action };
-    Some(outcomes(routes.chain([unmatched]).collect(), request))
+    let routing = Routing { routes: routes.chain([unmatched]).collect(), ..Routing::default() };
+
+    let taken = decide(&routing, request, 0)?.route;
+    let group = found.groups.iter().find(|group| group.routes.contains(taken));
+    let mut lists = listener.source_ranges.clone().into_iter().chain(group.and_then(|group| group.sources.ranges()));
+    let is_ambiguous = request.path.contains(';') && group.is_some_and(|group| found.condition(group).is_some());
+    if is_ambiguous || !lists.all(|ranges| admits(&ranges, request)) {
+        return Some("403".to_owned());
+    }
+    Some(with_faults(routing.routes, request))
+}
+
+/// Whether the address in the request's header `client` passes the lists.
+fn admits(ranges: &SourceRanges, request: &Request) -> bool {
+    let header = request.headers.iter().find(|(name, _)| name == "client");
+    let client = header.map_or("203.0.113.1".into(), |(_, value)| String::from_utf8_lossy(value));
+    let has = |list: &[String]| list.iter().any(|item| source_network(item).unwrap().contains(client.parse().unwrap()));
+    (ranges.allow.is_empty() || has(&ranges.allow)) && !has(&ranges.deny)
+}
+
+/// The status of an injected error, or else the outcomes of the request.
+fn with_faults(routes: Vec<Route>, request: &Request) -> String {
+    let routing = Routing { routes, ..Routing::default() };
+    if let Action::Forward(forward) = &decide(&routing, request, 0).unwrap().route.action
+        && let Some((status, _)) = forward.fault.and_then(|fault| fault.abort)
+    {
+        return format!("abort {status}");
+    }
+    outcomes(routing.routes, request)
 }
 
 fn answer(planned: &Planned, line: &str) -> String {
@@ -156,7 +184,7 @@ fn answer(planned: &Planned, line: &str) -> String {
     };
     let found = match (caller, authority.split_once('.').unwrap_or((authority, "shop"))) {
         (Some(caller), (name, namespace)) => {
-            planned.routes_to(&Key::new(namespace, name), caller).map(|routes| outcomes(routes, &request))
+            planned.routes_to(&Key::new(namespace, name), caller).map(|routes| with_faults(routes, &request))
         }
         (None, _) => of_gateway(planned, &request, line.split_once(" sni=").map_or("", |it| it.1)),
     };
@@ -204,6 +232,11 @@ fn routes_of_gateways_decide_as_the_specification_says() {
 #[test]
 fn connections_and_tls_follow_the_specification() {
     check(include_str!("../../testdata/routes/tls.yaml"));
+}
+
+#[test]
+fn traffic_policies_apply_or_fail_closed() {
+    check(include_str!("../../testdata/routes/policies.yaml"));
 }
 
 #[test]

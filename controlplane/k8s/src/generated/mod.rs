@@ -8,9 +8,10 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use weft_model::config_entry::Kind;
 
 use crate::config::kinds::{CUSTOM_KINDS, CustomKind, GROUP};
+use crate::kubernetes::Resource;
+use crate::kubernetes::resource::TRAFFIC_POLICY;
 use crate::kubernetes::rights::rights;
 use crate::pod::annotations::{FROM_LINKERD, KNOWN};
 use crate::testing::{compare, repository, text};
@@ -22,10 +23,13 @@ fn chart() -> PathBuf {
 }
 
 fn definition(kind: &CustomKind) -> Value {
-    let resource = kind.resource;
-    let string = json!({"type": "string"});
     let mut spec = schema::of(kind.entry);
     spec["description"] = json!(format!("The fields of the config entry {}.", kind.entry.as_str()));
+    definition_with(kind.resource, &spec)
+}
+
+fn definition_with(resource: Resource, spec: &Value) -> Value {
+    let string = json!({"type": "string"});
     let condition = json!({"type": "object", "properties": {
         "type": string, "status": string, "reason": string, "message": string, "lastTransitionTime": string,
         "observedGeneration": {"type": "integer"},
@@ -40,7 +44,7 @@ fn definition(kind: &CustomKind) -> Value {
     let column = |name: &str, field: &str| json!({"name": name, "type": "string", "jsonPath": format!(".status.conditions[0].{field}")});
     let age = json!({"name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp"});
     let mut columns = vec![column("Synced", "status"), column("Reason", "reason")];
-    if kind.entry == Kind::Canary {
+    if resource.kind == "Canary" {
         for (name, field) in [("Phase", "phase"), ("Step", "step")] {
             status["properties"][field] = string.clone();
             columns.push(json!({"name": name, "type": "string", "jsonPath": format!(".status.{field}")}));
@@ -68,8 +72,9 @@ fn definition(kind: &CustomKind) -> Value {
 
 #[test]
 fn the_definitions_of_the_chart_are_current() {
-    let documents: Vec<_> =
-        CUSTOM_KINDS.iter().map(|kind| serde_saphyr::to_string(&definition(kind)).unwrap()).collect();
+    let all =
+        CUSTOM_KINDS.iter().map(definition).chain([definition_with(TRAFFIC_POLICY, &schema::of_traffic_policy())]);
+    let documents: Vec<_> = all.map(|definition| serde_saphyr::to_string(&definition).unwrap()).collect();
     compare(&chart().join("generated/crds.yaml"), &format!("# {HEADER}\n{}", documents.join("---\n")));
 }
 
@@ -145,6 +150,11 @@ fn the_page_of_resources_is_current() {
         .unwrap();
         add_rows(&mut page, "spec", &schema::of(kind.entry));
     }
+    page.push_str(
+        "\n## TrafficPolicy\n\nAn [extension of the Gateway API](kubernetes-gateway-api.md#traffic-policies).\n\n",
+    );
+    page.push_str("| object | fields |\n|---|---|\n");
+    add_rows(&mut page, "spec", &schema::of_traffic_policy());
     compare(&repository().join("docs/book/reference/kubernetes-fields.md"), &page);
 }
 

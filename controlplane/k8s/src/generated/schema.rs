@@ -45,6 +45,21 @@ pub(super) fn of(kind: Kind) -> Value {
     schema
 }
 
+pub(super) fn of_traffic_policy() -> Value {
+    let string = json!({"type": "string"});
+    let target = json!({"type": "object", "required": ["name"], "properties": {"group": string, "kind": string, "name": string}});
+    json!({
+        "type": "object",
+        "description": "Settings for Gateways, or for the rules of routes that name this policy in an ExtensionRef filter.",
+        "properties": {
+            "targetRefs": {"type": "array", "maxItems": 16, "items": target, "description": "Gateways in this namespace."},
+            "fault": structural(&SCHEMAS["RouteFault"]),
+            "sourceRanges": structural(&SCHEMAS["SourceRanges"]),
+            "grpcWeb": {"type": "boolean", "description": "Translates gRPC-Web for backends with the protocol grpc or http2."},
+        },
+    })
+}
+
 /// A schema in the form that Kubernetes requires: without references, and with one type for each value.
 fn structural(schema: &Value) -> Value {
     let mut result = if schema["anyOf"][1]["type"] == "null" {

@@ -56,9 +56,12 @@ pub(crate) const GRPC_ROUTE: Resource = v1(GATEWAY_API, "GRPCRoute", "grpcroutes
 pub(crate) const TLS_ROUTE: Resource = v1(GATEWAY_API, "TLSRoute", "tlsroutes");
 pub(crate) const TCP_ROUTE: Resource = v1(GATEWAY_API, "TCPRoute", "tcproutes");
 pub(crate) const BACKEND_TLS_POLICY: Resource = v1(GATEWAY_API, "BackendTLSPolicy", "backendtlspolicies");
+/// weft's own kind that extends the Gateway API. It is no config entry.
+pub(crate) const TRAFFIC_POLICY: Resource =
+    Resource { version: "v1alpha1", ..v1(crate::config::kinds::GROUP, "TrafficPolicy", "trafficpolicies") };
 /// The kinds of the Gateway API whose status the controller writes.
-pub(crate) const ROUTING_KINDS: [Resource; 7] =
-    [GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE, BACKEND_TLS_POLICY];
+pub(crate) const ROUTING_KINDS: [Resource; 8] =
+    [GATEWAY_CLASS, GATEWAY, HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE, BACKEND_TLS_POLICY, TRAFFIC_POLICY];
 pub(crate) const REFERENCE_GRANT: Resource =
     Resource { version: "v1beta1", ..v1(GATEWAY_API, "ReferenceGrant", "referencegrants") };
 

@@ -16,7 +16,7 @@ use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::resources::notices;
 use crate::controller::Context;
 use crate::kubernetes::api::PodSpec;
-use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT};
+use crate::kubernetes::resource::{NAMESPACE, SERVICE_ACCOUNT, TRAFFIC_POLICY};
 use crate::kubernetes::{Key, Labels, Object};
 use crate::lenient::{self, WithJson};
 use crate::owners::mirroring::mirror;
@@ -148,6 +148,12 @@ pub(super) async fn validate(context: &Context, Review { request }: Review) -> V
     if let Some(route) = preview::ROUTES.into_iter().find(|route| request.kind.kind == route.kind) {
         let warnings = preview::warnings(context, route, request.object.unwrap_or_default()).await;
         return reviewed(&request.uid, Ok(json!({"warnings": warnings})));
+    }
+
+    if request.kind.kind == TRAFFIC_POLICY.kind
+        && let Some(policy) = &request.object
+    {
+        return reviewed(&request.uid, crate::gateway_api::validate_traffic_policy(policy).map(|()| json!({})));
     }
 
     let kind = CUSTOM_KINDS.iter().find(|kind| request.kind.kind == kind.resource.kind);

@@ -18,7 +18,7 @@ rules:
     {{- end }}
     resources:
       [servicedefaults, serviceintentions, networkintentions, servicerouters, servicesplitters, serviceresolvers,
-      ingressgateways, terminatinggateways, canaries
+      ingressgateways, terminatinggateways, canaries, trafficpolicies
       {{- if eq $role "view" }}, proxydefaults, meshes, exportedservices, invariants{{ end }}]
     verbs: {{ toJson $verbs }}
   # A Gateway may be of the class of another controller, so creating one stays a right of its own.

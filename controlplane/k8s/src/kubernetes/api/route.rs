@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use super::{Header, ObjectRef, Unread};
 use crate::kubernetes::Object;
+use crate::kubernetes::resource::TRAFFIC_POLICY;
 use crate::lenient::{self, WithJson, string_enum};
 
 pub(crate) type RouteObject = Object<RouteSpec>;
@@ -115,6 +116,16 @@ pub(crate) struct RouteFilter {
     pub(crate) request_redirect: RedirectFilter,
     pub(crate) url_rewrite: RewriteFilter,
     pub(crate) cors: CorsFilter,
+    extension_ref: ObjectRef,
+}
+
+impl RouteFilter {
+    /// The name of the TrafficPolicy to which the filter refers.
+    pub(crate) fn traffic_policy(&self) -> Option<&str> {
+        let ObjectRef { group, kind, name, .. } = &self.extension_ref;
+        let is_policy = group.as_deref() == Some(TRAFFIC_POLICY.group) && kind.as_deref() == Some(TRAFFIC_POLICY.kind);
+        is_policy.then_some(name.as_str())
+    }
 }
 
 string_enum! {
@@ -126,6 +137,7 @@ string_enum! {
         RequestRedirect = "RequestRedirect",
         UrlRewrite = "URLRewrite",
         Cors = "CORS",
+        ExtensionRef = "ExtensionRef",
     }
 }
 

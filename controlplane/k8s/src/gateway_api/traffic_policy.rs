@@ -1,0 +1,181 @@
+//! TrafficPolicies: the faults, address lists and gRPC-Web for which the Gateway API has no fields. A policy either targets
+//! Gateways, or rules refer to it with an `ExtensionRef` filter.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::json;
+use weft_model::Faults;
+use weft_model::config_entry::{RouteFault, SourceRanges, SourceRule};
+use weft_model::decode::{self, Flavor};
+
+use super::Reference;
+use super::gateway::PlannedGateway;
+use crate::cluster::Cluster;
+use crate::config::conditions::{Conditions, Fault};
+use crate::config::{Update, WriteResults};
+use crate::kubernetes::api::ObjectRef;
+use crate::kubernetes::resource::{GATEWAY, TRAFFIC_POLICY};
+use crate::kubernetes::{Key, Object};
+use crate::lenient;
+use crate::settings::Settings;
+
+/// The settings of a policy. They are decoded strictly, because a list that lost an item could allow too much.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Spec {
+    fault: Option<RouteFault>,
+    source_ranges: Option<SourceRanges>,
+    grpc_web: bool,
+}
+
+/// The targets count even if the settings are invalid.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Targets {
+    target_refs: Vec<ObjectRef>,
+}
+
+struct Policy {
+    object: Arc<Object>,
+    gateways: Vec<Key>,
+    spec: Result<Spec, String>,
+    /// The sources of the config entries that have the policy's settings.
+    used_by: Vec<String>,
+}
+
+/// What the policies of a rule or a Gateway say together.
+#[derive(Default)]
+pub(super) struct Combined {
+    pub(super) fault: Option<RouteFault>,
+    pub(super) sources: SourceRule,
+    pub(super) has_grpc_web: bool,
+}
+
+/// All policies, with the uses that the plan has found.
+pub(super) struct TrafficPolicies(BTreeMap<Key, Policy>);
+
+/// Checks a policy for the webhook.
+pub(crate) fn validate(object: &Object) -> Result<(), String> {
+    read(object).map(drop)
+}
+
+fn read(object: &Object) -> Result<Spec, String> {
+    let Targets { target_refs } = lenient::decode(&object.spec);
+    let mut fields = object.spec.as_object().cloned().unwrap_or_default();
+    fields.shift_remove("targetRefs");
+    let spec: Spec = decode::from_value(fields.into(), Flavor::File).map_err(|error| format!("spec: {error}"))?;
+
+    let mut faults = Faults::default();
+    for (position, target) in target_refs.iter().enumerate() {
+        if !Reference::read(target, "", GATEWAY.group, GATEWAY.kind).is(&GATEWAY) {
+            faults
+                .add(format!("spec.targetRefs[{position}]"), "must be a Gateway: a route uses an ExtensionRef filter");
+        }
+    }
+    if let Some(ranges) = &spec.source_ranges {
+        ranges.validate("spec.sourceRanges", &mut faults);
+    }
+    if let Some(fault) = &spec.fault {
+        fault.validate("spec.fault", &mut faults);
+        if !target_refs.is_empty() {
+            faults.add("spec.fault", "applies to the rules of routes, and cannot be combined with targetRefs");
+        }
+    }
+    if spec.grpc_web && target_refs.is_empty() {
+        faults.add("spec.grpcWeb", "needs a Gateway in targetRefs");
+    }
+    // The API server drops a misspelled field.
+    if spec.fault.is_none() && spec.source_ranges.is_none() && object.spec.get("grpcWeb").is_none() {
+        faults.add("spec", "needs fault, sourceRanges or grpcWeb");
+    }
+    faults.into_result().map(|()| spec).map_err(in_one_line)
+}
+
+fn in_one_line(faults: Faults) -> String {
+    faults.0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+/// Checks address lists as the servers will. The error begins with `place`.
+pub(super) fn check_ranges(ranges: &SourceRanges, place: &str) -> Result<(), String> {
+    let mut faults = Faults::default();
+    ranges.validate(place, &mut faults);
+    faults.into_result().map_err(in_one_line)
+}
+
+impl TrafficPolicies {
+    pub(super) fn new(settings: &Settings, cluster: &Cluster) -> Self {
+        let mut all = BTreeMap::new();
+        for (key, object) in cluster.custom.get(&TRAFFIC_POLICY).into_iter().flatten() {
+            if settings.watches(&key.namespace) {
+                let Targets { target_refs } = lenient::decode(&object.spec);
+                let gateways = target_refs.iter().map(|target| Key::new(&key.namespace, &target.name)).collect();
+                all.insert(
+                    key.clone(),
+                    Policy { object: Arc::clone(object), gateways, spec: read(object), used_by: Vec::new() },
+                );
+            }
+        }
+        Self(all)
+    }
+
+    /// The policies that target a Gateway.
+    pub(super) fn targeting(&self, gateway: &Key) -> Vec<Key> {
+        self.0.iter().filter(|(_, policy)| policy.gateways.contains(gateway)).map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Combines policies for the config entries of `source`. A client must pass all their lists, and the first fault applies.
+    pub(super) fn combine(&mut self, keys: &[Key], source: &str) -> Result<Combined, String> {
+        let mut combined = Combined::default();
+        let mut lists = Vec::new();
+        for key in keys {
+            let policy = self.0.get_mut(key).ok_or_else(|| format!("the TrafficPolicy {key} does not exist"))?;
+            policy.used_by.push(source.to_owned());
+            let spec = policy.spec.as_ref().map_err(|why| format!("the TrafficPolicy {key} is invalid: {why}"))?;
+
+            combined.fault = combined.fault.or_else(|| spec.fault.clone());
+            combined.has_grpc_web |= spec.grpc_web;
+            lists.extend(spec.source_ranges.clone());
+        }
+
+        combined.sources = SourceRule::of(&lists);
+        if let Some(ranges) = combined.sources.ranges() {
+            check_ranges(&ranges, "all TrafficPolicies together: sourceRanges")?;
+        }
+        Ok(combined)
+    }
+
+    pub(super) fn updates(&self, gateways: &[PlannedGateway], results: &WriteResults<'_>) -> Vec<Update> {
+        let update = |policy: &Policy| {
+            let object = Arc::clone(&policy.object);
+            let stored = object.stored_status();
+            let fault = policy.fault(gateways, results);
+            let synced = Conditions::new(&*object, &stored.conditions, results.now).unless("Synced", fault.as_ref());
+            let status = json!({"conditions": [synced]});
+            Update { resource: TRAFFIC_POLICY, object, status, finalizers: None, faults: Vec::from_iter(fault) }
+        };
+        self.0.values().map(update).collect()
+    }
+}
+
+impl Policy {
+    /// Why the policy is not in effect.
+    fn fault(&self, gateways: &[PlannedGateway], results: &WriteResults<'_>) -> Option<Fault> {
+        if let Err(why) = &self.spec {
+            return Some(Fault::new("Invalid", why));
+        }
+
+        let is_served = |key: &Key| gateways.iter().any(|gateway| gateway.key() == *key && gateway.refusal.is_none());
+        if let Some(key) = self.gateways.iter().find(|key| !is_served(key)) {
+            return Some(Fault::new("TargetNotFound", format!("{key} is not an accepted Gateway of weft")));
+        }
+        if self.used_by.is_empty() {
+            return Some(Fault::new(
+                "Unused",
+                "the policy has no targetRefs, and no rule of an accepted route refers to it",
+            ));
+        }
+        self.used_by.iter().find_map(|source| results.refused.get(source)).map(|why| Fault::new("Refused", why))
+    }
+}
