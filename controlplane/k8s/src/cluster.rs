@@ -9,11 +9,11 @@ use weft_model::names::namespace::{DEFAULT, join};
 
 use crate::config::kinds::{CUSTOM_KINDS, CustomKind};
 use crate::kubernetes::api::{
-    BackendTlsPolicy, Gateway, GatewayClass, NodeStatus, ReferenceGrant, RouteObject, Service,
+    BackendTlsPolicy, Gateway, GatewayClass, Ingress, IngressClass, NodeStatus, ReferenceGrant, RouteObject, Service,
 };
 use crate::kubernetes::resource::{
-    BACKEND_TLS_POLICY, ENDPOINT_SLICE, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, NAMESPACE, NODE, POD,
-    REFERENCE_GRANT, SERVICE, SERVICE_ACCOUNT, TCP_ROUTE, TLS_ROUTE, TRAFFIC_POLICY,
+    BACKEND_TLS_POLICY, ENDPOINT_SLICE, GATEWAY, GATEWAY_CLASS, GRPC_ROUTE, HTTP_ROUTE, INGRESS, INGRESS_CLASS,
+    NAMESPACE, NODE, POD, REFERENCE_GRANT, SERVICE, SERVICE_ACCOUNT, TCP_ROUTE, TLS_ROUTE, TRAFFIC_POLICY,
 };
 use crate::kubernetes::watch::{Table, Watch, changes, in_namespace};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
@@ -44,6 +44,8 @@ pub(crate) struct Cluster {
     pub(crate) routes: BTreeMap<Resource, Table<RouteObject>>,
     pub(crate) tls_policies: Table<BackendTlsPolicy>,
     pub(crate) grants: Table<ReferenceGrant>,
+    pub(crate) ingress_classes: Table<IngressClass>,
+    pub(crate) ingresses: Table<Ingress>,
     /// weft's own resources. Their specs stay JSON until they are decoded as config entries.
     pub(crate) custom: BTreeMap<Resource, Table<Object>>,
     pub(crate) owners: Arc<Owners>,
@@ -113,6 +115,8 @@ impl Cluster {
             GATEWAY_CLASS => tables_differ(&self.gateway_classes, &earlier.gateway_classes),
             GATEWAY => tables_differ(&self.gateways, &earlier.gateways),
             BACKEND_TLS_POLICY => tables_differ(&self.tls_policies, &earlier.tls_policies),
+            INGRESS_CLASS => tables_differ(&self.ingress_classes, &earlier.ingress_classes),
+            INGRESS => tables_differ(&self.ingresses, &earlier.ingresses),
             REFERENCE_GRANT => tables_differ(&self.grants, &earlier.grants),
             HTTP_ROUTE | GRPC_ROUTE | TLS_ROUTE | TCP_ROUTE => {
                 optional_tables_differ(self.routes.get(kind), earlier.routes.get(kind))
@@ -121,10 +125,11 @@ impl Cluster {
         }
     }
 
-    /// Whether a namespace has an object of the Gateway API, or one of weft's resources.
+    /// Whether a namespace has an object of the Gateway API, an Ingress, or one of weft's resources.
     pub(crate) fn has_configuration_in(&self, namespace: &str) -> bool {
         has_rows_in(&self.grants, namespace)
             || has_rows_in(&self.gateways, namespace)
+            || has_rows_in(&self.ingresses, namespace)
             || has_rows_in(&self.tls_policies, namespace)
             || self.routes.values().any(|routes| has_rows_in(routes, namespace))
             || self.custom.values().any(|resources| has_rows_in(resources, namespace))
@@ -184,6 +189,11 @@ pub(crate) async fn watch(
                 move |cluster| cluster.custom.entry(kind.resource).or_default(),
             );
         }
+    }
+
+    if settings.gateways.ingress.is_some() {
+        watches.start(INGRESS_CLASS, Object::into_typed, |cluster| &mut cluster.ingress_classes);
+        watches.start(INGRESS, Object::into_typed, |cluster| &mut cluster.ingresses);
     }
 
     // The wait cannot fail, because `watches` has a sender.

@@ -24,6 +24,8 @@ pub(crate) const MATCHING_OF_ISTIO: &str = "istio";
 pub(crate) const FINALIZER: &str = "weft.internal/config-entry";
 /// The `controllerName` of weft's GatewayClasses.
 pub(crate) const GATEWAY_CONTROLLER: &str = "weft.internal/gateway-controller";
+/// The controller of weft's IngressClasses.
+pub(crate) const INGRESS_CONTROLLER: &str = "weft.internal/ingress-controller";
 /// The name of the controller in field managers and events.
 pub(crate) const MANAGER: &str = "weft-controller";
 

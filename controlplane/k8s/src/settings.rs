@@ -123,6 +123,15 @@ pub(crate) struct GatewaySettings {
     pub(crate) service_type: String,
     pub(crate) replicas: u32,
     pub(crate) resources: Value,
+    /// `None` if the controller serves no Ingresses.
+    pub(crate) ingress: Option<IngressSettings>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(crate) struct IngressSettings {
+    /// The annotations of the gateway's Service and pods.
+    pub(crate) annotations: Map<String, Value>,
 }
 
 #[derive(Clone, Debug, Deserialize)]

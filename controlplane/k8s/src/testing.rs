@@ -81,6 +81,8 @@ fn add(cluster: &mut Cluster, kind: &str, object: Object) {
         "Gateway" => insert(&mut cluster.gateways, key, object.into_typed()),
         "BackendTLSPolicy" => insert(&mut cluster.tls_policies, key, object.into_typed()),
         "TrafficPolicy" => insert(cluster.custom.entry(TRAFFIC_POLICY).or_default(), key, object),
+        "IngressClass" => insert(&mut cluster.ingress_classes, key, object.into_typed()),
+        "Ingress" => insert(&mut cluster.ingresses, key, object.into_typed()),
         "ReferenceGrant" => insert(&mut cluster.grants, key, object.into_typed()),
         "EndpointSlice" => {
             insert(&mut cluster.slices, key.clone(), crate::slices::Slice::read(&object));

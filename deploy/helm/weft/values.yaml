@@ -377,6 +377,14 @@ connectInject:
   # The PriorityClass of the pods.
   priorityClassName: ""
 
+# One gateway serves the Ingresses of the class "weft". Its Service type, pods and proxy follow
+# connectInject.apiGateway.managedGatewayClass.
+ingress:
+  # Creates the IngressClass "weft" and its gateway.
+  enabled: false
+  # Annotations of the gateway's Service and pods, for example for a load balancer. YAML.
+  annotations: null
+
 # The nodes run the proxies for the pods of the namespaces with the label weft.internal/inject=node. This turns on
 # connectInject.cni, whose agents then are privileged.
 nodeProxy:

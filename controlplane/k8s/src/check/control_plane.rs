@@ -168,6 +168,7 @@ impl Installation<'_> {
             When::Always => true,
             When::Inject => settings.inject.enabled,
             When::Gateways => settings.inject.enabled && settings.gateways.enabled,
+            When::Ingresses => settings.gateways.ingress.is_some(),
             When::SyncToCatalog => settings.sync.to_catalog,
             When::Access => settings.inject.enabled && settings.get(&KUBECONFIG_ACCESS),
             When::NodeProxies => settings.inject.node_proxies,

@@ -54,6 +54,7 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     check_identities(findings, lines);
     tenants::check(settings, &namespaces, report.map(|report| report.moves), lines);
 
+    super::ingresses::check(installation, lines).await;
     if cluster::check_gateway_api(kubernetes, lines).await && settings.gateways.enabled {
         let classes = kubernetes.list_typed(&GATEWAY_CLASS, "", "").await.map(|classes: Vec<GatewayClass>| {
             let has_own = classes.iter().any(|class| class.spec.controller_name == GATEWAY_CONTROLLER);

@@ -5,6 +5,7 @@ mod cluster;
 mod cni;
 mod control_plane;
 mod data_plane;
+mod ingresses;
 mod join_address;
 mod network_policies;
 mod openings;

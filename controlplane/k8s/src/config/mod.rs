@@ -52,7 +52,7 @@ use crate::controller::Context;
 use crate::endpoints::Groups;
 use crate::gateway_api::{self, Certificates, Deployed};
 use crate::http::Error;
-use crate::kubernetes::resource::{NAMESPACE, REFERENCE_GRANT, ROUTING_KINDS, SERVICE};
+use crate::kubernetes::resource::{INGRESS, INGRESS_CLASS, NAMESPACE, REFERENCE_GRANT, ROUTING_KINDS, SERVICE};
 use crate::kubernetes::{Object, Resource};
 use crate::report::Problem;
 use crate::settings::Settings;
@@ -149,7 +149,7 @@ pub(crate) async fn run(
     let mut virtual_ips = VirtualIps::new(context.servers.clone(), &context.settings.cluster);
     let mut objects = Objects::default();
     let mut retries = context.retries("writing of config entries");
-    let inputs = [NAMESPACE, SERVICE, REFERENCE_GRANT].into_iter().chain(ROUTING_KINDS);
+    let inputs = [NAMESPACE, SERVICE, REFERENCE_GRANT, INGRESS, INGRESS_CLASS].into_iter().chain(ROUTING_KINDS);
     let inputs: Vec<_> = inputs.chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)).collect();
     if groups.wait_for(Option::is_some).await.is_err() {
         return;

@@ -112,10 +112,10 @@ impl Planned {
         mesh().chain(&StateView::new(&self.state), &service.into()).value.requests.as_ref().unwrap().routes.clone()
     }
 
-    /// The route table that a proxy of the gateway `edge` has for a listener.
-    pub(crate) fn virtual_hosts(&self, listener: &ApiGatewayListener) -> Option<Vec<SharedHost>> {
+    /// The route table that a proxy of a gateway has for a listener.
+    pub(crate) fn virtual_hosts(&self, name: &str, listener: &ApiGatewayListener) -> Option<Vec<SharedHost>> {
         let service =
-            Service { id: "edge".into(), name: "edge".into(), kind: ServiceKind::ApiGateway, ..Service::default() };
+            Service { id: name.into(), name: name.into(), kind: ServiceKind::ApiGateway, ..Service::default() };
         let verb = CatalogVerb::Set;
         let proxy = ProxyId { node: "gateways".into(), id: service.id.clone() };
         let node = Node { name: proxy.node.clone(), address: "10.0.0.1".into(), ..Node::default() }.into();

@@ -70,7 +70,7 @@ impl Compiled {
 }
 
 /// The rules of a route, each with its matches and filters. A rule with an invalid match has no matches.
-pub(super) struct Rules(Vec<(Vec<Match>, Result<Filters, String>)>);
+pub(super) struct Rules(pub(super) Vec<(Vec<Match>, Result<Filters, String>)>);
 
 impl Rules {
     /// Reads the rules without a look at their backends.

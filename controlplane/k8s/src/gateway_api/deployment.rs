@@ -11,7 +11,7 @@ use super::gateway::PlannedGateway;
 use crate::config::conditions::Fault;
 use crate::http::Error;
 use crate::kubernetes::api::{Gateway, WorkloadSpec};
-use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::resource::{DEPLOYMENT, GATEWAY, INGRESS_CLASS, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Kubernetes, Object, Resource};
 use crate::lenient;
 use crate::names::{self, GATEWAY_LABEL};
@@ -89,7 +89,11 @@ fn objects(settings: &Settings, gateway: &PlannedGateway, program: Program) -> [
     let selector = json!({"gateway.networking.k8s.io/gateway-name": name, GATEWAY_LABEL: "api"});
     let mut labels = infrastructure.labels.clone();
     labels.extend(selector.as_object().cloned().unwrap_or_default());
-    let owner = GATEWAY.typed(json!({"name": name, "uid": gateway.object.uid(), "controller": true}));
+    let (owner_kind, owner_name) = match &gateway.object.spec.ingress_class {
+        Some(class) => (INGRESS_CLASS, class.as_str()),
+        None => (GATEWAY, name),
+    };
+    let owner = owner_kind.typed(json!({"name": owner_name, "uid": gateway.object.uid(), "controller": true}));
     let metadata = json!({"labels": labels, "annotations": infrastructure.annotations, "ownerReferences": [owner]});
 
     // The class chooses the proxy, whatever the Gateway's own annotations say.

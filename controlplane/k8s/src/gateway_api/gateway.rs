@@ -41,12 +41,12 @@ pub(super) struct PlannedGateway {
     pub(super) program: Option<Program>,
     pub(super) listeners: Vec<Listener>,
     /// The addresses of the Gateway's Service.
-    addresses: Vec<String>,
+    pub(super) addresses: Vec<String>,
     /// The bytes of the routes that are attached.
-    bytes: usize,
+    pub(super) bytes: usize,
     policy: Combined,
     /// Why the Gateway's TrafficPolicies cannot be applied, so that it refuses all clients.
-    invalid_policy: Option<Fault>,
+    pub(super) invalid_policy: Option<Fault>,
     /// Whether the Gateway needs to see the addresses of its clients.
     pub(super) needs_client_addresses: bool,
 }

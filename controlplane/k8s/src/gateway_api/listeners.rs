@@ -12,7 +12,7 @@ use super::authorities::{self, Validation};
 use super::class::is_own;
 use super::hostnames::intersection;
 use super::route::Route;
-use super::{Reference, may_refer, tls_policy};
+use super::{Reference, ingress, may_refer, tls_policy};
 use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
@@ -111,11 +111,11 @@ fn referenced(settings: &Settings, cluster: &Cluster) -> BTreeSet<(Resource, Key
     let mut gateways = own_gateways(settings, cluster);
     gateways.retain(|gateway| cluster.mesh_namespace(settings, gateway.namespace()).is_some());
 
-    let policies =
-        cluster.tls_policies.values().filter(|policy| !gateways.is_empty() && settings.watches(policy.namespace()));
+    let has_gateways = !gateways.is_empty() || settings.gateways.ingress.is_some();
+    let policies = cluster.tls_policies.values().filter(|policy| has_gateways && settings.watches(policy.namespace()));
     let mut validations: Vec<_> = policies.map(|policy| tls_policy::validation(policy)).collect();
 
-    let mut objects = BTreeSet::new();
+    let mut objects: BTreeSet<_> = ingress::secrets(settings, cluster).into_iter().map(|key| (SECRET, key)).collect();
     for gateway in gateways {
         for listener in &gateway.spec.listeners {
             let secrets =
@@ -157,7 +157,9 @@ fn secret(cluster: &Cluster, gateway: &Gateway, reference: &ObjectRef) -> Result
         ));
     }
     let key = reference.key;
-    if !may_refer(cluster, GATEWAY.kind, gateway.namespace(), SECRET.kind, &key) {
+    // An Ingress can only name the Secrets of its own namespace.
+    if gateway.spec.ingress_class.is_none() && !may_refer(cluster, GATEWAY.kind, gateway.namespace(), SECRET.kind, &key)
+    {
         return Err(Fault::new(
             "RefNotPermitted",
             format!("no ReferenceGrant in the namespace {} allows the Secret {key}", key.namespace),

@@ -13,6 +13,7 @@ mod connections;
 mod deployment;
 mod gateway;
 pub(crate) mod hostnames;
+pub(crate) mod ingress;
 mod listeners;
 mod mesh;
 mod ports;
@@ -53,6 +54,7 @@ pub(crate) struct Planned {
     classes: Vec<Arc<GatewayClass>>,
     gateways: Vec<PlannedGateway>,
     routes: Vec<Route>,
+    ingresses: Vec<ingress::PlannedClass>,
     policies: TlsPolicies,
     traffic_policies: TrafficPolicies,
 }
@@ -81,9 +83,17 @@ pub(crate) fn plan(
     let mut routes = Route::all(settings, cluster);
     // The mesh comes first, because it needs equal protocols, and a Gateway accepts any.
     mesh::plan(&mut planner, &mut routes);
-    let gateways = gateway::plan(&mut planner, certificates, &mut routes);
+    let mut gateways = gateway::plan(&mut planner, certificates, &mut routes);
+    let ingresses = ingress::plan(&mut planner, certificates, &mut gateways);
     let classes = cluster.gateway_classes.values().filter(|object| class::is_own(object)).cloned().collect();
-    Planned { classes, gateways, routes, policies: planner.policies, traffic_policies: planner.traffic_policies }
+    Planned {
+        classes,
+        gateways,
+        routes,
+        ingresses,
+        policies: planner.policies,
+        traffic_policies: planner.traffic_policies,
+    }
 }
 
 impl Planned {
@@ -92,11 +102,13 @@ impl Planned {
             let is_used = self.gateways.iter().any(|gateway| gateway.object.spec.gateway_class_name == object.name());
             class::update(object, is_used, results)
         };
-        let gateways = self.gateways.iter().map(|gateway| gateway.update(results));
+        let real = self.gateways.iter().filter(|gateway| gateway.object.spec.ingress_class.is_none());
+        let gateways = real.map(|gateway| gateway.update(results));
         self.classes
             .iter()
             .map(class)
             .chain(gateways)
+            .chain(self.ingresses.iter().flat_map(|class| class.updates(&self.gateways, results)))
             .chain(self.routes.iter().map(|route| route.update(results)))
             .chain(self.policies.updates(&self.gateways, results))
             .chain(self.traffic_policies.updates(&self.gateways, results))

@@ -149,9 +149,9 @@ pub(super) struct Filters {
     /// The route's `Redirect`.
     pub(super) redirect: Option<Value>,
     /// The route's `CORS`.
-    cors: Option<Value>,
+    pub(super) cors: Option<Value>,
     /// The replacement of the matched prefix of the path.
-    prefix: Option<String>,
+    pub(super) prefix: Option<String>,
     /// Whether the matched prefix is replaced as text, and not as whole segments.
     pub(super) has_text_prefix: bool,
     /// The `requestMirror` of each such filter.
@@ -199,7 +199,7 @@ impl Filters {
     }
 
     /// Sets a field of the destination, unless the value is null.
-    fn set(&mut self, field: &str, value: Value) {
+    pub(super) fn set(&mut self, field: &str, value: Value) {
         if !value.is_null() {
             self.destination.insert(field.to_owned(), value);
         }

@@ -1,7 +1,8 @@
 //! The cases in `testdata/routes`, which are modelled on the conformance suite of the Gateway API.
 //!
 //! A case has `objects` besides those of [`around`], the `entries` of others, the `status` of objects, and `requests`. A
-//! request is `METHOD URL [HEADER=VALUE…] [sni=NAME | from SERVICE]`: without `from`, it goes to the Gateway `edge`.
+//! request is `METHOD URL [HEADER=VALUE…] [sni=NAME | from SERVICE]`: without `from`, it goes to the Gateway `edge`, or to
+//! that of the IngressClass `weft`. The status of an Ingress is its problems.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ use super::hostnames::{covers, specificity};
 use crate::config::Update;
 use crate::config::tests::{Planned, namespace, outcomes, service};
 use crate::kubernetes::Key;
-use crate::kubernetes::resource::{CONFIG_MAP, SECRET};
+use crate::kubernetes::resource::{CONFIG_MAP, INGRESS, SECRET};
 use crate::lenient;
 use crate::names::GATEWAY_CONTROLLER;
 use crate::testing::{documents, items, object, pod, text};
@@ -87,6 +88,10 @@ fn certificates() -> Certificates {
 
 /// The reasons of all conditions that are not as usual, by parent or listener; `ok` if there are none.
 fn summary(update: &Update) -> String {
+    if update.resource == INGRESS {
+        return update.faults.iter().map(|fault| fault.message.as_str()).collect::<Vec<_>>().join("; ");
+    }
+
     let unusual = |part: &Value| {
         let is_usual = |it: &&Value| {
             it["type"] == it["reason"] || ["NoConflicts", "AddressNotAssigned"].contains(&text(&it["reason"]))
@@ -114,7 +119,8 @@ fn summary(update: &Update) -> String {
 fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option<String> {
     let view = StateView::new(&planned.state);
     let port = request.authority.split_once(':').map_or("80", |it| it.1);
-    let gateway = view.config_entry(Kind::ApiGateway, "edge")?.value;
+    let gateway =
+        ["edge", "weft-ingress"].into_iter().find_map(|name| view.config_entry(Kind::ApiGateway, name))?.value;
     let listeners = gateway.document::<ApiGateway>()?.listeners.iter();
     let listeners = listeners.filter(|it| it.port.to_string() == port && covers(&it.tls.server_name, server_name));
     let listener = listeners.min_by_key(|it| specificity(&it.tls.server_name))?;
@@ -126,7 +132,7 @@ fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option
         });
         return Some(services.collect::<Vec<_>>().join(" "));
     }
-    let hosts = planned.virtual_hosts(listener)?;
+    let hosts = planned.virtual_hosts(gateway.name(), listener)?;
     let host = request.authority.split(':').next()?;
     let domains = hosts.iter().flat_map(|it| it.domains.iter().map(move |domain| (domain, it)));
     let (_, found) =
@@ -196,7 +202,8 @@ fn differences(mut case: Case) -> Vec<String> {
         let key = text(&object["name"])
             .split_once('/')
             .map_or_else(|| Key::new("shop", text(&object["name"])), |(namespace, name)| Key::new(namespace, name));
-        object["metadata"] = json!({"namespace": key.namespace, "name": key.name});
+        object["metadata"] =
+            json!({"namespace": key.namespace, "name": key.name, "annotations": object["annotations"]});
         if object["kind"] == "Gateway" && object["spec"]["gatewayClassName"].is_null() {
             object["spec"]["gatewayClassName"] = json!("weft");
         }
@@ -237,6 +244,11 @@ fn connections_and_tls_follow_the_specification() {
 #[test]
 fn traffic_policies_apply_or_fail_closed() {
     check(include_str!("../../testdata/routes/policies.yaml"));
+}
+
+#[test]
+fn ingresses_are_served_or_fail_closed() {
+    check(include_str!("../../testdata/routes/ingress.yaml"));
 }
 
 #[test]

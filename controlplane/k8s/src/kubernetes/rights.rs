@@ -4,8 +4,9 @@
 use serde::Serialize;
 
 use super::resource::{
-    CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, EVENT, GATEWAY_CLASS, LEASE, MUTATING_WEBHOOKS, NAMESPACE, NODE, POD,
-    REFERENCE_GRANT, ROUTING_KINDS, SECRET, SERVICE, SERVICE_ACCOUNT, TOKEN_REVIEW, VALIDATING_WEBHOOKS,
+    CONFIG_MAP, DEPLOYMENT, ENDPOINT_SLICE, EVENT, GATEWAY_CLASS, INGRESS, INGRESS_CLASS, LEASE, MUTATING_WEBHOOKS,
+    NAMESPACE, NODE, POD, REFERENCE_GRANT, ROUTING_KINDS, SECRET, SERVICE, SERVICE_ACCOUNT, TOKEN_REVIEW,
+    VALIDATING_WEBHOOKS,
 };
 use crate::access::SECRETS;
 use crate::config::kinds::CUSTOM_KINDS;
@@ -20,6 +21,8 @@ pub(crate) enum When {
     Inject,
     /// `connectInject.enabled` and `connectInject.apiGateway.enabled`.
     Gateways,
+    /// `ingress.enabled`.
+    Ingresses,
     /// `syncCatalog.enabled` and `syncCatalog.toConsul`.
     SyncToCatalog,
     /// `nodeProxy.enabled`.
@@ -61,7 +64,7 @@ const APPLY: &[&str] = &["get", "create", "patch"];
 /// All rights that the controller can need, each with the setting that requires it.
 pub(crate) fn rights() -> Vec<Right> {
     use Scope::{Cluster, OwnNamespace, OwnObject, SyncNamespace};
-    use When::{Access, Always, Gateways, Inject, NodeProxies, SyncToCatalog};
+    use When::{Access, Always, Gateways, Ingresses, Inject, NodeProxies, SyncToCatalog};
 
     let right = |when, scope, of: Resource, verbs| Right {
         when,
@@ -105,6 +108,9 @@ pub(crate) fn rights() -> Vec<Right> {
         right(Gateways, Cluster, DEPLOYMENT, APPLY),
         right(Gateways, Cluster, SERVICE, APPLY),
         right(Gateways, Cluster, SERVICE_ACCOUNT, APPLY),
+        right(Ingresses, Cluster, INGRESS_CLASS, WATCH),
+        right(Ingresses, Cluster, INGRESS, WATCH),
+        Right { when: Ingresses, ..status(INGRESS) },
     ];
 
     for resource in ROUTING_KINDS {

@@ -22,7 +22,7 @@ use crate::config::kinds::CUSTOM_KINDS;
 use crate::controller::Context;
 use crate::http::{Error, encode, unless};
 use crate::kubernetes::Object;
-use crate::kubernetes::resource::{GATEWAY, GATEWAY_CLASS, NAMESPACE, SERVICE, SERVICE_ACCOUNT};
+use crate::kubernetes::resource::{GATEWAY, GATEWAY_CLASS, INGRESS_CLASS, NAMESPACE, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::watch::changes;
 use crate::names::{self, CLUSTER_META};
 use crate::report::Problem;
@@ -101,7 +101,7 @@ async fn claim_names(context: Context, mut watched: watch::Receiver<Cluster>, se
 
 /// Whether the changes since `former` can affect which namespace claims which name.
 fn may_change_claims(settings: &Settings, former: &Cluster, cluster: &Cluster) -> bool {
-    let kinds = [&NAMESPACE, &SERVICE_ACCOUNT, &GATEWAY_CLASS, &GATEWAY].into_iter();
+    let kinds = [&NAMESPACE, &SERVICE_ACCOUNT, &GATEWAY_CLASS, &GATEWAY, &INGRESS_CLASS].into_iter();
     let kinds = kinds.chain(settings.sync.to_catalog.then_some(&SERVICE));
     if cluster.differs(former, kinds.chain(CUSTOM_KINDS.iter().map(|kind| &kind.resource))) {
         return true;

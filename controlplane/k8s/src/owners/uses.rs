@@ -10,7 +10,7 @@ use super::mirroring::is_in_default;
 use crate::cluster::Cluster;
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::config::{resources, service_names};
-use crate::gateway_api::own_gateways;
+use crate::gateway_api::{ingress, own_gateways};
 use crate::kubernetes::resource::{GATEWAY, POD, SERVICE};
 use crate::kubernetes::{Key, Object, Resource};
 use crate::pod::Pod;
@@ -106,7 +106,8 @@ pub(super) fn all(settings: &Settings, cluster: &Cluster, owners: &Owners) -> Ve
         }
     }
 
-    for gateway in own_gateways(settings, cluster) {
+    let of_ingresses = ingress::gateways(settings, cluster);
+    for gateway in own_gateways(settings, cluster).into_iter().chain(&of_ingresses) {
         let namespace = cluster.mesh_namespace(settings, gateway.namespace());
         if namespace.is_some_and(|namespace| may_use(namespace, gateway.name()).is_ok()) {
             let name = cluster.service_name(settings, gateway.namespace(), gateway.name());

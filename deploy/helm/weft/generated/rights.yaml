@@ -25,6 +25,9 @@
 - {"when":"gateways","scope":"cluster","group":"apps","resource":"deployments","verbs":["get","create","patch"]}
 - {"when":"gateways","scope":"cluster","group":"","resource":"services","verbs":["get","create","patch"]}
 - {"when":"gateways","scope":"cluster","group":"","resource":"serviceaccounts","verbs":["get","create","patch"]}
+- {"when":"ingresses","scope":"cluster","group":"networking.k8s.io","resource":"ingressclasses","verbs":["list","watch"]}
+- {"when":"ingresses","scope":"cluster","group":"networking.k8s.io","resource":"ingresses","verbs":["list","watch"]}
+- {"when":"ingresses","scope":"cluster","group":"networking.k8s.io","resource":"ingresses/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"gatewayclasses","verbs":["list","watch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"gatewayclasses/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"gateways","verbs":["list","watch"]}
@@ -39,6 +42,8 @@
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"tcproutes/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"backendtlspolicies","verbs":["list","watch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"backendtlspolicies/status","verbs":["patch"]}
+- {"when":"inject","scope":"cluster","group":"weft.internal","resource":"trafficpolicies","verbs":["list","watch"]}
+- {"when":"inject","scope":"cluster","group":"weft.internal","resource":"trafficpolicies/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"servicedefaults","verbs":["list","watch","patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"servicedefaults/status","verbs":["patch"]}
 - {"when":"inject","scope":"cluster","group":"weft.internal","resource":"serviceintentions","verbs":["list","watch","patch"]}

@@ -161,6 +161,9 @@ connectInject:
   nodeSelector: any
   annotations: any
   priorityClassName: any
+ingress:
+  enabled: switch
+  annotations: any
 nodeProxy:
   enabled: switch
   millicores: any

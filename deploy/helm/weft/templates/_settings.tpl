@@ -144,6 +144,9 @@ repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm templa
   "serviceType" $class.serviceType
   "replicas" (int $class.deployment.defaultInstances)
   "resources" (include "weft.json" (list . $class.resources) | fromJson)) -}}
+{{- if (.Values.ingress).enabled -}}
+{{- $_ = set $settings.gateways "ingress" (dict "annotations" (include "weft.json" (list . .Values.ingress.annotations) | fromJson)) -}}
+{{- end -}}
 
 {{- $_ = set $settings "sync" (dict
   "toCatalog" (and $sync.enabled $sync.toConsul)

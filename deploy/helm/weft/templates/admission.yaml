@@ -90,4 +90,14 @@ metadata:
 spec:
   controllerName: weft.internal/gateway-controller
 {{- end }}
+{{- if (.Values.ingress).enabled }}
+---
+apiVersion: networking.k8s.io/v1
+kind: IngressClass
+metadata:
+  name: weft
+  {{- include "weft.labels" (list . "controller") | nindent 2 }}
+spec:
+  controller: weft.internal/ingress-controller
+{{- end }}
 {{- end }}

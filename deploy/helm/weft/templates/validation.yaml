@@ -82,6 +82,7 @@ generated/values.yaml, their path.
   (list (not (has (.Values.meshGateway.program | default "envoy") (list "weft" "envoy"))) "meshGateway.program: expected weft or envoy")
   (list (and $proxies.enabled (not .Values.connectInject.enabled)) "nodeProxy.enabled: the proxies need connectInject.enabled")
   (list (and $proxies.enabled (or (lt (int $proxies.millicores) 10) (lt (int $proxies.mebibytes) 16))) "nodeProxy: expected numbers of at least 10 millicores and 16 mebibytes")
+  (list (and (.Values.ingress).enabled (not (and .Values.connectInject.enabled .Values.connectInject.apiGateway.enabled))) "ingress.enabled: the gateway needs connectInject.enabled and connectInject.apiGateway.enabled")
   (list (and .Values.meshGateway.enabled (not .Values.connectInject.enabled)) "meshGateway.enabled: the gateways need connectInject.enabled")
 -}}
 {{- if first . }}{{ fail (last .) }}{{ end -}}

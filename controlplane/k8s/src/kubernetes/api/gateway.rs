@@ -43,6 +43,9 @@ pub(crate) struct GatewaySpec {
     pub(crate) addresses: Vec<GatewayAddress>,
     pub(crate) infrastructure: Infrastructure,
     pub(crate) tls: GatewayTls,
+    /// The IngressClass for which the controller has made up this Gateway. No real one can have it.
+    #[serde(skip)]
+    pub(crate) ingress_class: Option<String>,
 }
 
 #[derive(Clone, Default, PartialEq, Deserialize)]

@@ -5,6 +5,7 @@
 mod cluster;
 mod common;
 mod gateway;
+mod ingress;
 mod network_policy;
 mod pod;
 mod route;
@@ -13,6 +14,7 @@ mod service;
 pub(crate) use cluster::*;
 pub(crate) use common::*;
 pub(crate) use gateway::*;
+pub(crate) use ingress::*;
 pub(crate) use network_policy::*;
 pub(crate) use pod::*;
 pub(crate) use route::*;

@@ -1,0 +1,35 @@
+//! The checks of Ingresses that weft does not serve. The controller reports on those that it does.
+
+use super::Lines;
+use crate::gateway_api::ingress;
+use crate::installation::Installation;
+use crate::kubernetes::api::Ingress;
+use crate::kubernetes::resource::INGRESS;
+
+/// The class that the chart creates.
+const CLASS: &str = "weft";
+
+pub(super) async fn check(installation: &Installation, lines: &mut Lines) {
+    let listed: Result<Vec<Ingress>, _> = installation.kubernetes.list_typed(&INGRESS, "", "").await;
+    let is_ours = |ingress: &Ingress| ingress.ingress_class() == Some(CLASS);
+
+    if installation.settings.gateways.ingress.is_none() {
+        let ignored = listed.iter().flatten().filter(|ingress| is_ours(ingress));
+        let ignored: Vec<_> = ignored.map(|ingress| format!("{} is ignored", ingress.key())).collect();
+        if !ignored.is_empty() {
+            let remedy = "run \"weft k8s install --set ingress.enabled=true\"";
+            lines.advise("the Ingresses of the class weft are served", Ok(ignored), remedy);
+        }
+        return;
+    }
+
+    let obstacles = listed.map(|all| {
+        let mut obstacles = Vec::new();
+        for other in all.iter().filter(|ingress| !is_ours(ingress)) {
+            obstacles.extend(ingress::obstacles(other).into_iter().map(|why| format!("{}: {why}", other.key())));
+        }
+        obstacles
+    });
+    let remedy = "change these Ingresses before you give them the class weft, or their requests get status 500";
+    lines.advise("the Ingresses of other classes could move to weft", obstacles, remedy);
+}

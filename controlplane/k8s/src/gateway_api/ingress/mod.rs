@@ -1,0 +1,235 @@
+//! Ingresses. Each IngressClass of weft becomes a Gateway in weft's namespace that exists only in the plan, so the cluster
+//! needs no Gateway API.
+//!
+//! ```text
+//! Ingress ─> annotations, paths ─> hosts ─> routes ─> listeners of the Gateway
+//! ```
+
+mod annotations;
+mod hosts;
+mod paths;
+mod routes;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+
+use super::gateway::PlannedGateway;
+use super::hostnames::specificity;
+use super::ports::ListenerRoutes;
+use super::{Certificates, Planner};
+use crate::cluster::Cluster;
+use crate::config::conditions::Fault;
+use crate::config::resources::source;
+use crate::config::{Update, WriteResults};
+use crate::kubernetes::Key;
+use crate::kubernetes::api::{Gateway, Ingress, IngressClass, ListenerProtocol, ListenerSpec, ObjectRef};
+use crate::kubernetes::resource::{GATEWAY, INGRESS, INGRESS_CLASS};
+use crate::names::INGRESS_CONTROLLER;
+use crate::pod::Program;
+use crate::settings::Settings;
+use paths::Translated;
+use routes::Compiler;
+
+/// What the listener of a host with TLS counts as among the bytes of the Gateway's routes, for its three entries.
+const LISTENER_BYTES: usize = 2100;
+
+/// A class with its Ingresses, and the problems of each.
+pub(super) struct PlannedClass {
+    object: Arc<IngressClass>,
+    /// The position of the class's Gateway among all planned ones.
+    gateway: usize,
+    ingresses: Vec<(Arc<Ingress>, Vec<String>)>,
+}
+
+/// Why weft would answer the requests of an Ingress with status 500.
+pub(crate) fn obstacles(ingress: &Ingress) -> Vec<String> {
+    Translated::new(ingress).options.faults
+}
+
+/// The Gateways of weft's classes, without their listeners for HTTPS.
+pub(crate) fn gateways(settings: &Settings, cluster: &Cluster) -> Vec<Arc<Gateway>> {
+    classes(cluster).map(|class| Arc::new(gateway(settings, class))).collect()
+}
+
+/// The Secrets that the Ingresses of weft's classes name.
+pub(super) fn secrets(settings: &Settings, cluster: &Cluster) -> Vec<Key> {
+    let mut secrets = Vec::new();
+    for ingress in classes(cluster).flat_map(|class| of_class(settings, cluster, class)) {
+        let named = ingress.spec.tls.iter().filter(|tls| !tls.secret_name.is_empty());
+        secrets.extend(named.map(|tls| Key::new(ingress.namespace(), &tls.secret_name)));
+    }
+    secrets
+}
+
+/// Adds the config entries of all classes, and their Gateways to `gateways`.
+pub(super) fn plan(
+    planner: &mut Planner<'_, '_, '_>,
+    certificates: &Certificates,
+    gateways: &mut Vec<PlannedGateway>,
+) -> Vec<PlannedClass> {
+    let mut planned = Vec::new();
+    for class in classes(planner.cluster) {
+        let ingresses = of_class(planner.settings, planner.cluster, class);
+        let (gateway, faults) = plan_class(planner, certificates, class, &ingresses);
+        let ingresses = ingresses.into_iter().zip(faults).collect();
+        planned.push(PlannedClass { object: Arc::clone(class), gateway: gateways.len(), ingresses });
+        gateways.push(gateway);
+    }
+    planned
+}
+
+/// Plans the Gateway of a class, and returns it with the problems of each Ingress.
+fn plan_class(
+    planner: &mut Planner<'_, '_, '_>,
+    certificates: &Certificates,
+    class: &IngressClass,
+    ingresses: &[Arc<Ingress>],
+) -> (PlannedGateway, Vec<Vec<String>>) {
+    let all: Vec<_> = ingresses.iter().map(|ingress| Translated::new(ingress)).collect();
+    let mut faults = Vec::new();
+    for Translated { options, .. } in &all {
+        faults.push(Vec::from_iter(options.faults.iter().map(|why| format!("requests get status 500: {why}"))));
+    }
+
+    // The oldest hosts come first, so that newer ones meet the Gateway's size limit.
+    let prefix = format!("{}_{}", planner.settings.owner(), class.name());
+    let mut hosts = Vec::from_iter(hosts::assign(planner.entries, &prefix, &all, &mut faults));
+    hosts.sort_by_key(|(_, host)| host.ingresses.first().copied());
+
+    // Each host has a listener of its own, so that it never gets the certificate of another namespace.
+    let mut object = gateway(planner.settings, class);
+    for (name, host) in &hosts {
+        object.spec.listeners.extend(host.secret(name, &all).map(|secret| https_listener(name, secret)));
+    }
+    let mut gateway = PlannedGateway::new(planner, certificates, &Arc::new(object));
+    gateway.program = Some(Program::for_gateways(planner.settings));
+    gateway.needs_client_addresses = true;
+    gateway.bytes = gateway.listeners.len() * LISTENER_BYTES;
+    if gateway.refusal.is_some() {
+        return (gateway, faults);
+    }
+
+    let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
+    for (name, host) in hosts {
+        let https = gateway
+            .listeners
+            .iter()
+            .position(|listener| listener.protocol == ListenerProtocol::Https && listener.hostname == name);
+        let mut compiler = Compiler { planner: &mut *planner, gateway: &mut gateway, all: &all, faults: &mut faults };
+        let routes = compiler.host(name, &host, https.is_some());
+
+        let ranked = |route| (specificity(name), name.to_owned(), route);
+        by_listener[0].extend(routes.plain.into_iter().map(ranked));
+        if let Some(https) = https {
+            by_listener[https].extend(routes.secure.into_iter().map(ranked));
+        }
+    }
+    gateway.finish(planner, certificates, &by_listener);
+    (gateway, faults)
+}
+
+fn classes(cluster: &Cluster) -> impl Iterator<Item = &Arc<IngressClass>> {
+    cluster
+        .ingress_classes
+        .values()
+        .filter(|class| class.spec.controller == INGRESS_CONTROLLER && !class.is_being_deleted())
+}
+
+/// The Ingresses of a class, from the oldest to the newest.
+fn of_class(settings: &Settings, cluster: &Cluster, class: &IngressClass) -> Vec<Arc<Ingress>> {
+    let is_served = |ingress: &&Arc<Ingress>| {
+        ingress.ingress_class() == Some(class.name()) && settings.watches(ingress.namespace())
+    };
+    let mut ingresses: Vec<_> = cluster.ingresses.values().filter(is_served).cloned().collect();
+    ingresses.sort_by_cached_key(|ingress| ingress.age());
+    ingresses
+}
+
+/// The Gateway of a class, with its listener for HTTP. It has the UID of the class, which owns its pods.
+fn gateway(settings: &Settings, class: &IngressClass) -> Gateway {
+    let mut gateway = Gateway { metadata: class.metadata.clone(), ..Gateway::default() };
+    gateway.metadata.name = Some(format!("{}-ingress", class.name()));
+    gateway.metadata.namespace = Some(settings.namespace.clone());
+
+    let http =
+        ListenerSpec { name: "http".to_owned(), port: 80, protocol: ListenerProtocol::Http, ..ListenerSpec::default() };
+    gateway.spec.listeners.push(http);
+    gateway.spec.ingress_class = Some(class.name().to_owned());
+    gateway.spec.infrastructure.annotations = settings.gateways.ingress.clone().unwrap_or_default().annotations;
+    gateway
+}
+
+/// The listener has the name `NAMESPACE/HOST`, by which the Ingresses of the host find its problems.
+fn https_listener(host: &str, secret: Key) -> ListenerSpec {
+    let name = Key::new(&secret.namespace, host).to_string();
+    let mut listener = ListenerSpec {
+        name,
+        port: 443,
+        hostname: host.to_owned(),
+        protocol: ListenerProtocol::Https,
+        ..ListenerSpec::default()
+    };
+    listener.tls.certificate_refs.push(ObjectRef {
+        namespace: Some(secret.namespace),
+        name: secret.name,
+        ..ObjectRef::default()
+    });
+    listener
+}
+
+impl PlannedClass {
+    /// The addresses for the status of each Ingress. Problems become Events, because these kinds have no conditions.
+    pub(super) fn updates(&self, gateways: &[PlannedGateway], results: &WriteResults<'_>) -> Vec<Update> {
+        let gateway = &gateways[self.gateway];
+        let refused = results.refused.get(&source(&GATEWAY, &gateway.object)).map(|why| Fault::new("Invalid", why));
+        let faults = [
+            gateway.refusal.as_ref(),
+            refused.as_ref(),
+            results.deployed.get(&gateway.key()),
+            gateway.invalid_policy.as_ref(),
+        ];
+        let mut updates = vec![Update {
+            resource: INGRESS_CLASS,
+            object: Arc::new(self.object.without_spec()),
+            status: Value::Null,
+            finalizers: None,
+            faults: faults.into_iter().flatten().cloned().collect(),
+        }];
+
+        let status = json!({"loadBalancer": {"ingress": gateway.addresses.iter().map(|address| address_status(address)).collect::<Vec<_>>()}});
+        for (ingress, problems) in &self.ingresses {
+            let mut problems = [problems.clone(), tls_problems(ingress, gateway, results)].concat();
+            problems.sort();
+            problems.dedup();
+
+            // The API server omits an empty list, which would then always look like a change.
+            let stays_empty = gateway.addresses.is_empty() && ingress.status.pointer("/loadBalancer/ingress").is_none();
+            updates.push(Update {
+                resource: INGRESS,
+                object: Arc::new(ingress.without_spec()),
+                status: if stays_empty { Value::Null } else { status.clone() },
+                finalizers: None,
+                faults: problems.into_iter().map(Fault::with("Invalid")).collect(),
+            });
+        }
+        updates
+    }
+}
+
+fn tls_problems(ingress: &Ingress, gateway: &PlannedGateway, results: &WriteResults<'_>) -> Vec<String> {
+    let mut problems = Vec::new();
+    for host in ingress.hosts() {
+        let name = Key::new(ingress.namespace(), host).to_string();
+        let Some(listener) = gateway.listeners.iter().find(|listener| listener.name == name) else { continue };
+        if let Some(fault) = listener.after(results.refused).fault() {
+            problems.push(format!("the host {host:?} has no HTTPS: {}", fault.message));
+        }
+    }
+    problems
+}
+
+fn address_status(address: &str) -> Value {
+    if address.parse::<IpAddr>().is_ok() { json!({"ip": address}) } else { json!({"hostname": address}) }
+}
