@@ -30,6 +30,7 @@ if [ "${1:-}" = full ]; then
     run node k8s_node::federation --nocapture
     NODES=1 run node k8s_node::recovery --nocapture
     NODES=1 run node k8s_node::restricted --nocapture
+    NODES=1 run node k8s_node::traffic --nocapture
     for proxies in sidecars node-proxies; do
         controlplane/tests/deploy/kubernetes/cluster.sh node controlplane/tests/deploy/kubernetes/mixed.sh $proxies
     done

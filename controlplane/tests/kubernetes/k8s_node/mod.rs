@@ -14,6 +14,7 @@ mod restricted;
 mod services;
 mod shop;
 mod tenants;
+mod traffic;
 mod upgrade;
 
 use weft_testkit::kubernetes::{sh, until_prints};
