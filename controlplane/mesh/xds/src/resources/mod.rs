@@ -10,6 +10,7 @@
 //! part of the routes, so a change also applies to open connections.
 
 mod access_log;
+mod address_lists;
 pub mod agent_log;
 mod application;
 mod built_parts;

@@ -68,12 +68,15 @@ impl<'a> Edge<'a> {
         // The default is one trusted hop with `ConsulDefaults`, and otherwise none.
         let declared_hops = config.small("xff_num_trusted_hops", &mut plan.notices);
         let trusted_hops: u32 = declared_hops.unwrap_or_else(|| Defaults::of(view).are_consuls().into());
-        // A hop that nobody has declared may not exist, and clients could then name any address.
-        let is_assumed = declared_hops.is_none() && trusted_hops > 0;
-        let client_address = if is_assumed { ClientAddress::Connection } else { ClientAddress::Forwarded };
-
         let has_proxy_protocol = config.flag("proxy_protocol", &mut plan.notices).unwrap_or_default();
         let proxy_header = if has_proxy_protocol { ProxyHeader::Required } else { ProxyHeader::Absent };
+
+        let client_address = ClientAddress {
+            // A hop that nobody has declared may not exist, and clients could then name any address.
+            ignores_hops: declared_hops.is_none() && trusted_hops > 0,
+            is_forwarded: has_proxy_protocol || declared_hops > Some(0),
+            listens_on_ipv6: gateway.addresses.iter().any(|address| address.ip.is_ipv6()),
+        };
 
         let tracing = telemetry::add_tracing(plan, &config);
         let extensions = Extensions { outbound: gateway.filters.clone(), ..Extensions::default() };

@@ -93,14 +93,14 @@ pub struct EdgeChain {
     pub sources: SourceRule,
 }
 
-/// The address that stands for the client of a request in address lists.
+/// Where the address that address lists judge comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum ClientAddress {
-    /// The one that trusted proxies have named in `x-forwarded-for`, or else that of the connection.
-    #[default]
-    Forwarded,
-    /// That of the connection, or of its PROXY header.
-    Connection,
+pub struct ClientAddress {
+    /// Whether the gateway trusts hops in `x-forwarded-for` that the lists must not trust.
+    pub ignores_hops: bool,
+    /// Whether a load balancer names the client, in that header or by the PROXY protocol.
+    pub is_forwarded: bool,
+    pub listens_on_ipv6: bool,
 }
 
 /// What a gateway does with the connections of a filter chain.

@@ -3,16 +3,16 @@
 //! The rules of an HTTP service are part of its routes, so that a change of intentions applies to the next request of
 //! every open connection. The HTTP filter itself denies all requests, in case a route has no rules.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 
 use weft_mesh::authz::{Authorization, Expr, Principal as Caller};
 use weft_mesh::plan::{ClientAddress, ListenerForm};
 use weft_mesh::revoked::{Revoked, RevokedSearch};
-use weft_model::config_entry::{AddressSet, SourceRule};
+use weft_model::config_entry::SourceRule;
 use weft_model::intention::{self, RequiredClaim};
 use weft_model::revocation::Holder;
 use weft_names::holder::{LUA_MATCHER, SHORT_LENGTH};
-use weft_names::{Network, spiffe};
+use weft_names::spiffe;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{CidrRange, DataSource};
 use weft_proto::envoy::extension::lua_matcher::Lua;
@@ -30,6 +30,7 @@ use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener, jwt_authn};
+use crate::resources::address_lists::{AddressLists, Ranges};
 use crate::resources::common::{self, exact, matching, string_matcher};
 use crate::resources::{agent_log, matcher};
 
@@ -98,32 +99,31 @@ pub(in crate::resources) fn of_sources(sources: &SourceRule, address: ClientAddr
 }
 
 fn of_clients(condition: &Expr, sources: &SourceRule, address: ClientAddress) -> Policy {
-    if sources.is_closed() {
+    let Some(AddressLists { client, direct }) = AddressLists::of(sources, address) else {
         return of_any_client(&Expr::Always(false));
-    }
+    };
 
     // Only `source_ip` follows the PROXY protocol and ignores `x-forwarded-for`.
     #[allow(deprecated)]
-    let of_client = match address {
-        ClientAddress::Forwarded => principal::Identifier::RemoteIp,
-        ClientAddress::Connection => principal::Identifier::SourceIp,
-    };
-    let all = [within(&sources.client, of_client), within(&sources.direct, principal::Identifier::DirectRemoteIp)];
-    Policy { principals: vec![all_of(all.concat())], ..of_any_client(condition) }
+    let of_client =
+        if address.ignores_hops { principal::Identifier::SourceIp } else { principal::Identifier::RemoteIp };
+    let all = [within(client, of_client), within(direct, principal::Identifier::DirectRemoteIp)].concat();
+    if all.is_empty() {
+        return of_any_client(condition);
+    }
+    Policy { principals: vec![all_of(all)], ..of_any_client(condition) }
 }
 
 /// The conditions that one kind of address has to meet, all of them.
-fn within(set: &AddressSet, kind: fn(CidrRange) -> principal::Identifier) -> Vec<Principal> {
-    let in_any = |networks: &BTreeSet<Network>| {
-        any_of(networks.iter().map(matcher::cidr_range).map(kind).map(identified).collect())
-    };
+fn within(Ranges { allowed, denied }: Ranges, kind: fn(CidrRange) -> principal::Identifier) -> Vec<Principal> {
+    let in_any = |ranges: Vec<CidrRange>| any_of(ranges.into_iter().map(kind).map(identified).collect());
 
     let mut conditions = Vec::new();
-    if !set.is_open() {
-        conditions.push(in_any(&set.allowed()));
+    if !allowed.is_empty() {
+        conditions.push(in_any(allowed));
     }
-    if !set.denied().is_empty() {
-        conditions.push(identified(principal::Identifier::NotId(Box::new(in_any(set.denied())))));
+    if !denied.is_empty() {
+        conditions.push(identified(principal::Identifier::NotId(Box::new(in_any(denied)))));
     }
     conditions
 }

@@ -31,13 +31,15 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
             }
         };
 
-        // Weights become a resource of their own, so that Envoy closes no connection when they change. The built-in proxy
-        // closes none when its listener changes.
-        let mut built = filter_chain(chain, filters(&chain.traffic, trust_domain, settings));
-        if has_weights && spec.form != ListenerForm::BuiltInProxy && !chain.sources.is_closed() {
-            resources.extend(filter::separate(&mut built, name));
+        let unrestricted = filter_chain(chain, filters(&chain.traffic, trust_domain, settings));
+        for mut built in source_ranges::of_connections(&chain.sources, spec, unrestricted) {
+            // Weights become a resource of their own, so that Envoy closes no connection when they change. The built-in
+            // proxy closes none when its listener changes.
+            if has_weights && spec.form != ListenerForm::BuiltInProxy {
+                resources.extend(filter::separate(&mut built, name.clone()));
+            }
+            filter_chains.push(built);
         }
-        filter_chains.extend(source_ranges::of_connections(&chain.sources, spec.form, built));
     }
 
     let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());

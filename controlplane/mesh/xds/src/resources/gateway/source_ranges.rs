@@ -1,21 +1,18 @@
 //! Enforces the address lists of a gateway's filter chain. An older built-in proxy rejects RBAC rules with addresses,
 //! and closes the listener.
 
-use std::collections::BTreeSet;
-
-use weft_mesh::plan::{EdgeHttp, ListenerForm};
-use weft_model::config_entry::{AddressSet, SourceRule};
-use weft_names::Network;
+use weft_mesh::plan::{ClientAddress, EdgeHttp, EdgeListener, ListenerForm, ProxyHeader};
+use weft_model::config_entry::SourceRule;
 use weft_proto::any;
-use weft_proto::envoy::core::{CidrRange, ExtensionConfigSource, TypedExtensionConfig};
+use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
 use weft_proto::envoy::filter::network::http_connection_manager::HttpFilter;
 use weft_proto::envoy::filter::network::http_connection_manager::http_filter::ConfigType;
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch};
 
+use crate::resources::address_lists::AddressLists;
 use crate::resources::common::ads;
 use crate::resources::filter::{self, rbac};
-use crate::resources::matcher::cidr_range;
 use crate::set::Resource;
 
 const NAME: &str = "weft.source_ranges";
@@ -51,39 +48,41 @@ pub(super) fn of_requests(
 ///
 /// Envoy's RBAC filter waits for the client's first bytes, so a refused client would see what the server sends first.
 /// Envoy therefore selects a chain by the longest prefix, and the denied networks get chains without filters.
-pub(super) fn of_connections(sources: &SourceRule, form: ListenerForm, mut chain: FilterChain) -> Vec<FilterChain> {
-    if sources.is_open() || chain.filters.is_empty() {
+pub(super) fn of_connections(
+    sources: &SourceRule,
+    listener: &EdgeListener,
+    mut chain: FilterChain,
+) -> Vec<FilterChain> {
+    let by_name = chain.filter_chain_match.clone().unwrap_or_default();
+    let is_forwarded = listener.proxy_header != ProxyHeader::Absent;
+    let address = ClientAddress { ignores_hops: false, is_forwarded, listens_on_ipv6: listener.bind.is_ipv6() };
+    let Some(AddressLists { client, direct }) = AddressLists::of(sources, address) else {
+        return vec![FilterChain { filters: Vec::new(), ..chain }];
+    };
+    let is_open = [&client, &direct].iter().all(|ranges| ranges.allowed.is_empty() && ranges.denied.is_empty());
+    if is_open || chain.filters.is_empty() {
         return vec![chain];
     }
-    if form == ListenerForm::BuiltInProxy {
-        let rules = Some(rbac::of_sources(sources, Default::default()));
+
+    if listener.form == ListenerForm::BuiltInProxy {
+        let rules = Some(rbac::of_sources(sources, address));
         let config = network::rbac::Rbac { stat_prefix: "source_ranges".to_owned(), rules, ..Default::default() };
         chain.filters.insert(0, filter::network(rbac::NETWORK, any(&config)));
         return vec![chain];
     }
 
-    let by_name = chain.filter_chain_match.take().unwrap_or_default();
     let matching = |direct_source_prefix_ranges, source_prefix_ranges| {
         Some(FilterChainMatch { direct_source_prefix_ranges, source_prefix_ranges, ..by_name.clone() })
     };
     let closing =
         |direct, client| FilterChain { filter_chain_match: matching(direct, client), ..FilterChain::default() };
-    let allowed = |set: &AddressSet| if set.is_open() { Vec::new() } else { ranges(&set.allowed()) };
-    if sources.is_closed() {
-        return vec![closing(Vec::new(), Vec::new())];
+    let mut chains =
+        vec![FilterChain { filter_chain_match: matching(direct.allowed.clone(), client.allowed), ..chain }];
+    if !direct.denied.is_empty() {
+        chains.push(closing(direct.denied, Vec::new()));
     }
-
-    let SourceRule { client, direct } = sources;
-    let mut chains = vec![FilterChain { filter_chain_match: matching(allowed(direct), allowed(client)), ..chain }];
-    if !direct.denied().is_empty() {
-        chains.push(closing(ranges(direct.denied()), Vec::new()));
-    }
-    if !client.denied().is_empty() {
-        chains.push(closing(allowed(direct), ranges(client.denied())));
+    if !client.denied.is_empty() {
+        chains.push(closing(direct.allowed, client.denied));
     }
     chains
-}
-
-fn ranges(networks: &BTreeSet<Network>) -> Vec<CidrRange> {
-    networks.iter().map(cidr_range).collect()
 }
