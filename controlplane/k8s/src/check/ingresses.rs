@@ -9,7 +9,7 @@ use crate::kubernetes::resource::INGRESS;
 /// The class that the chart creates.
 const CLASS: &str = "weft";
 
-pub(super) async fn check(installation: &Installation, lines: &mut Lines) {
+pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
     let listed: Result<Vec<Ingress>, _> = installation.kubernetes.list_typed(&INGRESS, "", "").await;
     let is_ours = |ingress: &Ingress| ingress.ingress_class() == Some(CLASS);
 
