@@ -74,7 +74,9 @@ impl TrialFlags {
         let start = start.param_if("primary-only", self.primary_only.then_some("true"));
         let start = start.param_if("window", self.window.as_deref());
         let first = match start.fetch().await {
-            Err(ClientError::Status { problem: Some(problem), .. }) if problem.has(ErrorCode::TrialRunning) => {
+            Err(ClientError::Status { problem: Some(problem), .. })
+                if problem.code == ErrorCode::TrialRunning.name() =>
+            {
                 return Err(Failure::new(
                     "Another trial of these services is still running, so nothing was written. Wait for its end, or \
                      interrupt the command that has started it.",
