@@ -97,5 +97,5 @@ say "a rootless engine is named"
 prints 'Service api on' admin 'weft acl token list'
 admin "$(page disable)" >/dev/null
 fails prints 'Service api on' admin 'weft acl token list' 2>/dev/null
-on server find /var/lib/weft-tokens -mindepth 1 | fails grep .
+fails on server test -e /var/lib/weft-proxy-tokens
 say "weft transparent disable deletes the tokens"
