@@ -224,6 +224,7 @@ impl Compiler<'_, '_, '_, '_> {
         if let Some(fault) = &combined.fault {
             filters.destination.insert("Fault".to_owned(), weft_codec::json::value(fault));
         }
+        filters.destination.extend(combined.retry.unwrap_or_default());
         Ok(Filters { sources: combined.sources, ..filters })
     }
 

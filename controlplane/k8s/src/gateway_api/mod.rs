@@ -22,7 +22,7 @@ mod rule;
 #[cfg(test)]
 mod tests;
 mod tls_policy;
-mod traffic_policy;
+pub(crate) mod traffic_policy;
 
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
-//! TrafficPolicies: the faults, address lists and gRPC-Web for which the Gateway API has no fields. A policy either targets
+//! TrafficPolicies: the faults, retries, address lists and gRPC-Web for which the Gateway API has no fields. A policy either targets
 //! Gateways, or rules refer to it with an `ExtensionRef` filter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 use weft_model::Faults;
 use weft_model::config_entry::{RouteFault, SourceRanges, SourceRule};
 use weft_model::decode::{self, Flavor};
@@ -21,6 +21,16 @@ use crate::kubernetes::{Key, Object};
 use crate::lenient;
 use crate::settings::Settings;
 
+/// The fields of `retry`, each with its name in the destination of a route.
+pub(crate) const RETRY_FIELDS: [(&str, &str); 6] = [
+    ("numRetries", "NumRetries"),
+    ("perTryTimeout", "PerTryTimeout"),
+    ("retryOn", "RetryOn"),
+    ("retryOnStatusCodes", "RetryOnStatusCodes"),
+    ("retryMethods", "RetryMethods"),
+    ("retryBackOff", "RetryBackOff"),
+];
+
 /// The settings of a policy. They are decoded strictly, because a list that lost an item could allow too much.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -28,6 +38,8 @@ struct Spec {
     fault: Option<RouteFault>,
     source_ranges: Option<SourceRanges>,
     grpc_web: bool,
+    #[serde(skip)]
+    retry: Option<Map<String, Value>>,
 }
 
 /// The targets count even if the settings are invalid.
@@ -49,6 +61,8 @@ struct Policy {
 #[derive(Default)]
 pub(super) struct Combined {
     pub(super) fault: Option<RouteFault>,
+    /// Fields of the destination of a route.
+    pub(super) retry: Option<Map<String, Value>>,
     pub(super) sources: SourceRule,
     pub(super) has_grpc_web: bool,
 }
@@ -65,7 +79,9 @@ fn read(object: &Object) -> Result<Spec, String> {
     let Targets { target_refs } = lenient::decode(&object.spec);
     let mut fields = object.spec.as_object().cloned().unwrap_or_default();
     fields.shift_remove("targetRefs");
-    let spec: Spec = decode::from_value(fields.into(), Flavor::File).map_err(|error| format!("spec: {error}"))?;
+    let retry = fields.shift_remove("retry");
+    let mut spec: Spec = decode::from_value(fields.into(), Flavor::File).map_err(|error| format!("spec: {error}"))?;
+    spec.retry = retry.as_ref().map(read_retry).transpose().map_err(|why| format!("spec.retry: {why}"))?;
 
     let mut faults = Faults::default();
     for (position, target) in target_refs.iter().enumerate() {
@@ -83,14 +99,29 @@ fn read(object: &Object) -> Result<Spec, String> {
             faults.add("spec.fault", "applies to the rules of routes, and cannot be combined with targetRefs");
         }
     }
+    if retry.is_some() && !target_refs.is_empty() {
+        faults.add("spec.retry", "applies to the rules of routes, and cannot be combined with targetRefs");
+    }
     if spec.grpc_web && target_refs.is_empty() {
         faults.add("spec.grpcWeb", "needs a Gateway in targetRefs");
     }
     // The API server drops a misspelled field.
-    if spec.fault.is_none() && spec.source_ranges.is_none() && object.spec.get("grpcWeb").is_none() {
-        faults.add("spec", "needs fault, sourceRanges or grpcWeb");
+    if spec.fault.is_none() && retry.is_none() && spec.source_ranges.is_none() && object.spec.get("grpcWeb").is_none() {
+        faults.add("spec", "needs fault, retry, sourceRanges or grpcWeb");
     }
     faults.into_result().map(|()| spec).map_err(in_one_line)
+}
+
+fn read_retry(given: &Value) -> Result<Map<String, Value>, String> {
+    let mut fields = Map::new();
+    for (name, value) in given.as_object().ok_or("expected an object")? {
+        let known = RETRY_FIELDS.iter().find(|(known, _)| known == name);
+        let (_, field) = known.ok_or_else(|| format!("{name} is not a known key"))?;
+        fields.insert((*field).to_owned(), value.clone());
+    }
+
+    super::rule::check(std::iter::once(json!({"Destination": fields})))?;
+    Ok(fields)
 }
 
 fn in_one_line(faults: Faults) -> String {
@@ -125,7 +156,7 @@ impl TrafficPolicies {
         self.0.iter().filter(|(_, policy)| policy.gateways.contains(gateway)).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Combines policies for the config entries of `source`. A client must pass all their lists, and the first fault applies.
+    /// Combines policies for the config entries of `source`. A client must pass all their lists, and the first fault and retry apply.
     pub(super) fn combine(&mut self, keys: &[Key], source: &str) -> Result<Combined, String> {
         let mut combined = Combined::default();
         let mut lists = Vec::new();
@@ -135,6 +166,7 @@ impl TrafficPolicies {
             let spec = policy.spec.as_ref().map_err(|why| format!("the TrafficPolicy {key} is invalid: {why}"))?;
 
             combined.fault = combined.fault.or_else(|| spec.fault.clone());
+            combined.retry = combined.retry.or_else(|| spec.retry.clone());
             combined.has_grpc_web |= spec.grpc_web;
             lists.extend(spec.source_ranges.clone());
         }

@@ -46,6 +46,13 @@ pub(super) fn of(kind: Kind) -> Value {
 }
 
 pub(super) fn of_traffic_policy() -> Value {
+    let destination = structural(&SCHEMAS["RouteDestination"]);
+    let mut retry =
+        json!({"type": "object", "description": "Retries, with the fields of a ServiceRouter's destination."});
+    for (name, _) in crate::gateway_api::traffic_policy::RETRY_FIELDS {
+        retry["properties"][name] = destination["properties"][name].clone();
+    }
+
     let string = json!({"type": "string"});
     let target = json!({"type": "object", "required": ["name"], "properties": {"group": string, "kind": string, "name": string}});
     json!({
@@ -54,6 +61,7 @@ pub(super) fn of_traffic_policy() -> Value {
         "properties": {
             "targetRefs": {"type": "array", "maxItems": 16, "items": target, "description": "Gateways in this namespace."},
             "fault": structural(&SCHEMAS["RouteFault"]),
+            "retry": retry,
             "sourceRanges": structural(&SCHEMAS["SourceRanges"]),
             "grpcWeb": {"type": "boolean", "description": "Translates gRPC-Web for backends with the protocol grpc or http2."},
         },
