@@ -70,8 +70,15 @@ fn mesh() -> Mesh {
 impl Planned {
     /// `foreign` are entries that somebody else has written.
     pub(crate) fn of(objects: Vec<Value>, foreign: &[Value], certificates: &Certificates) -> Self {
-        let settings = settings();
-        let cluster = cluster_of(objects);
+        Self::with_settings(settings(), cluster_of(objects), foreign, certificates)
+    }
+
+    pub(crate) fn with_settings(
+        settings: crate::Settings,
+        cluster: Cluster,
+        foreign: &[Value],
+        certificates: &Certificates,
+    ) -> Self {
         let mut pods = Pods::default();
         let mut catalog = Vec::new();
         pods.update(&settings, cluster.clone(), |key, own| {

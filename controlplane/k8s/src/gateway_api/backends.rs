@@ -117,7 +117,7 @@ impl Rules {
                 translated.follow_istio(given);
             }
             if let Ok(filters) = filters {
-                filters.has_text_prefix = true;
+                filters.follow_istio(rule);
             }
         }
         Ok(self)

@@ -152,8 +152,6 @@ pub(super) struct Filters {
     pub(super) cors: Option<Value>,
     /// The replacement of the matched prefix of the path.
     pub(super) prefix: Option<String>,
-    /// Whether the matched prefix is replaced as text, and not as whole segments.
-    pub(super) has_text_prefix: bool,
     /// The `requestMirror` of each such filter.
     pub(super) mirrors: Vec<MirrorFilter>,
     /// The names of the rule's TrafficPolicies.
@@ -254,6 +252,17 @@ impl Filters {
         }
     }
 
+    /// Makes a rewrite replace the prefix as text, without adding or removing a slash. Such a rule has one match.
+    pub(super) fn follow_istio(&mut self, rule: &RouteRule) {
+        if self.redirect.is_none()
+            && let Some(new) = self.prefix.take()
+        {
+            let old = rule.matches.first().and_then(|given| given.path.value.as_deref()).unwrap_or("/");
+            let pattern = format!("^{}", weft_names::patterns::literal(old));
+            self.set("RegexRewrite", json!({"Pattern": pattern, "Substitution": new.replace('\\', "\\\\")}));
+        }
+    }
+
     /// The routes of one match. `target` has the fields of `Destination` that name the backend.
     pub(super) fn routes(&self, criteria: &Value, target: &Map<String, Value>) -> Vec<Value> {
         let route = |(criteria, prefix): (Value, Option<String>)| {
@@ -277,9 +286,6 @@ impl Filters {
 
     /// The criteria with the text that replaces their prefix. Proxies replace text, and the Gateway API whole segments.
     fn with_prefixes(&self, criteria: &Value) -> Vec<(Value, Option<String>)> {
-        if self.has_text_prefix {
-            return vec![(criteria.clone(), self.prefix.clone())];
-        }
         let Some(new) = self.prefix.as_deref().map(|new| new.trim_end_matches('/')) else {
             return vec![(criteria.clone(), None)];
         };

@@ -13,8 +13,6 @@ use crate::owners::Owners;
 
 /// The label of all printed resources, by which `kubectl` can prune or delete them.
 pub(super) const CONVERTED_LABEL: &str = "weft.internal/converted-from";
-pub(super) const TRAFFIC_POLICY: Resource =
-    Resource { group: GROUP, version: "v1alpha1", kind: "TrafficPolicy", plural: "trafficpolicies" };
 
 /// The resources, by a text that sorts them in the order in which to apply them.
 #[derive(Default)]

@@ -49,3 +49,23 @@ apiVersion: networking.istio.io/v1
 kind: Sidecar
 metadata: {name: default}
 spec: {outboundTrafficPolicy: {mode: REGISTRY_ONLY}}
+---
+apiVersion: networking.istio.io/v1
+kind: DestinationRule
+metadata: {name: zones}
+spec: {host: api, trafficPolicy: {loadBalancer: {localityLbSetting: {enabled: true}}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: egress, labels: {istio: egressgateway}}
+spec: {serviceAccountName: egress, containers: [{name: istio-proxy}]}
+---
+apiVersion: security.istio.io/v1
+kind: AuthorizationPolicy
+metadata: {name: egress}
+spec: {selector: {matchLabels: {istio: egressgateway}}}
+---
+apiVersion: networking.istio.io/v1
+kind: Sidecar
+metadata: {name: client-certificates}
+spec: {workloadSelector: {labels: {app: web}}, ingress: [{port: {number: 8080}, tls: {mode: MUTUAL}}]}

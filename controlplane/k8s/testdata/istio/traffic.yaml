@@ -30,7 +30,7 @@ metadata: {name: web}
 spec:
   host: web.shop.svc.cluster.local
   trafficPolicy:
-    loadBalancer: {simple: ROUND_ROBIN, warmup: {duration: 1m}, localityLbSetting: {enabled: true}}
+    loadBalancer: {simple: ROUND_ROBIN, warmup: {duration: 1m}, localityLbSetting: {enabled: false}}
 ---
 apiVersion: networking.istio.io/v1
 kind: VirtualService

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 use super::condition::{Caller, Calls, Condition};
 use super::decisions::{Decisions, Peer, Test};
 use super::policy::{Applied, Policy};
-use crate::istio::output::{Output, TRAFFIC_POLICY};
+use crate::istio::output::Output;
 use crate::istio::traffic::Gateway;
 use crate::kubernetes::Key;
-use crate::kubernetes::resource::GATEWAY;
+use crate::kubernetes::resource::{GATEWAY, TRAFFIC_POLICY};
 
 pub(super) fn convert(gateway: &Gateway, policies: &[Policy<'_>], output: &mut Output) {
     for pods in &gateway.pods {

@@ -182,7 +182,17 @@ impl<'a> Policy<'a> {
         if policy.is_orphan {
             spec.report("the policy selects no workload in the input: add the manifests, or pass --cluster");
         }
-        for workload in input.workloads.iter().filter(|workload| !workload.is_gateway && policy.selects(workload)) {
+        for workload in input.workloads.iter().filter(|workload| policy.selects(workload)) {
+            if workload.is_gateway {
+                if !policy.selector.is_empty() && gateways.iter().all(|gateway| !gateway.pods.contains(workload)) {
+                    spec.report(&format!(
+                        "the policy selects the gateway {}, which is not converted",
+                        workload.account
+                    ));
+                }
+                continue;
+            }
+
             let namespace = &workload.account.namespace;
             if !input.is_meshed(namespace) && *namespace != input.options.weft_namespace {
                 spec.note(&format!("the namespace {namespace} is skipped, because it has no label for injection"));

@@ -7,13 +7,16 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use serde_json::{Value, json};
 use weft_mesh::request::Request;
+use weft_model::settings::Release;
 
 use super::{Conversion, Options, Severity, convert};
+use crate::cluster::Cluster;
 use crate::config::tests::{Planned, namespace, outcomes, service};
 use crate::gateway_api::Certificates;
 use crate::kubernetes::Key;
 use crate::names::{GATEWAY_CONTROLLER, NAMESPACE_KEY};
-use crate::testing::{compare, documents, pod, repository, text};
+use crate::owners::tests::claimed;
+use crate::testing::{compare, documents, pod, repository, settings, text};
 
 fn options() -> Options {
     Options {
@@ -63,7 +66,10 @@ fn planned(mut cluster: Vec<Value>, conversion: &Conversion) -> Planned {
         }
         cluster.push(resource);
     }
-    Planned::of(cluster, &[], &Certificates::default())
+
+    let settings = settings().with_release(Release::V0_4);
+    let cluster = claimed(&settings, &Cluster::default(), cluster);
+    Planned::with_settings(settings, cluster, &[], &Certificates::default())
 }
 
 fn file(name: &str) -> Vec<Value> {

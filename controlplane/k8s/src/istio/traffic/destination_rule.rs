@@ -157,8 +157,11 @@ fn resolver(given: &Field<'_>) -> Value {
     let window = warmup.get("duration").duration_text().or(given.get("warmupDurationSecs").duration_text());
     balancer["slowStart"] = json!({"window": window, "minPercent": warmup.get("minimumPercent").percent()});
 
-    let is_local = given.get("localityLbSetting").get("enabled").flag() == Some(true);
-    json!({"loadBalancer": balancer, "prioritizeByLocality": {"mode": is_local.then_some("failover")}})
+    let locality = given.get("localityLbSetting");
+    if locality.get("enabled").flag() != Some(false) {
+        locality.refuse_if_set("weft does not know the zones of pods");
+    }
+    json!({"loadBalancer": balancer})
 }
 
 fn consistent_hash(given: &Field<'_>) -> Value {

@@ -60,14 +60,26 @@ pub(super) fn convert(input: &Input<'_>, output: &mut Output) -> Vec<Gateway> {
 
     for object in &input.api_gateways {
         if matches!(object.spec["gatewayClassName"].as_str(), Some("istio" | "weft")) {
-            gateways.push(of_gateway_api(object));
+            gateways.push(of_gateway_api(input, object));
         }
     }
     gateways
 }
 
-/// Istio gives the pods of such a Gateway its labels.
-fn of_gateway_api(object: &Object) -> Gateway {
+fn of_gateway_api(input: &Input<'_>, object: &Object) -> Gateway {
+    let selector = Labels::from([(GATEWAY_NAME_LABEL.to_owned(), object.name().to_owned())]);
+    let mut pods = input.workloads.clone();
+    pods.retain(|workload| workload.account.namespace == object.namespace() && workload.has_labels(&selector));
+
+    let is_guessed = pods.is_empty();
+    if is_guessed {
+        pods.push(generated_pods(object));
+    }
+    Gateway { key: object.key(), original: None, pods, is_guessed, listeners: Vec::new() }
+}
+
+/// The pods that Istio creates for a Gateway of the Gateway API.
+fn generated_pods(object: &Object) -> Workload {
     let mut labels: Labels = crate::lenient::decode(&object.spec["infrastructure"]["labels"]);
     if labels.is_empty() {
         labels.clone_from(object.labels());
@@ -77,8 +89,7 @@ fn of_gateway_api(object: &Object) -> Gateway {
     }
 
     let account = Key::new(object.namespace(), &format!("{}-istio", object.name()));
-    let pods = vec![Workload { account, labels, ..Workload::default() }];
-    Gateway { key: object.key(), original: None, pods, is_guessed: true, listeners: Vec::new() }
+    Workload { account, labels, ..Workload::default() }
 }
 
 fn read(input: &Input<'_>, spec: &Field<'_>) -> Option<Gateway> {
@@ -94,7 +105,7 @@ fn read(input: &Input<'_>, spec: &Field<'_>) -> Option<Gateway> {
     }
 
     let mut pods = input.workloads.clone();
-    pods.retain(|workload| workload.is_gateway && workload.has_labels(&selector));
+    pods.retain(|workload| (workload.is_gateway || !selector.is_empty()) && workload.has_labels(&selector));
     let is_guessed = pods.is_empty();
     if is_guessed {
         if selector.get("istio").is_none_or(|name| name != "ingressgateway") {

@@ -7,8 +7,9 @@ use weft_names::patterns::literal;
 use super::virtual_service::Route;
 use crate::gateway_api::backends::check_rule;
 use crate::istio::field::Field;
-use crate::istio::output::{Output, TRAFFIC_POLICY, check, remove_empty};
+use crate::istio::output::{Output, check, remove_empty};
 use crate::kubernetes::Key;
+use crate::kubernetes::resource::TRAFFIC_POLICY;
 
 const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
 /// The conditions that Istio uses if `retryOn` is missing.
