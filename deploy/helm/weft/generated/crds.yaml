@@ -30,6 +30,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -654,6 +657,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -686,6 +701,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -905,6 +923,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -937,6 +967,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -1368,6 +1401,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -1400,6 +1445,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -1523,6 +1571,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -1555,6 +1615,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -1579,6 +1642,11 @@ spec:
                     onlyPassing:
                       type: boolean
                       description: Leaves out the instances with a warning.
+                    labels:
+                      type: object
+                      additionalProperties:
+                        type: string
+                      description: Selects the pods that have all these labels.
                   description: A subset of a service's instances, selected by a filter.
                 description: The subsets of the instances, by name.
               redirect:
@@ -1769,6 +1837,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -1801,6 +1881,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -1939,6 +2022,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -1971,6 +2066,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -2104,6 +2202,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -2136,6 +2246,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -2430,6 +2543,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -2462,6 +2587,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -2526,6 +2654,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -2558,6 +2698,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -2625,6 +2768,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -2657,6 +2812,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -2871,6 +3029,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -2903,6 +3073,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -3147,6 +3320,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
 ---
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -3185,6 +3370,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -3314,6 +3502,18 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
               phase:
                 type: string
               step:
@@ -3350,6 +3550,9 @@ spec:
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
     schema:
       openAPIV3Schema:
         type: object
@@ -3403,3 +3606,137 @@ spec:
                       type: string
                     observedGeneration:
                       type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: trafficpolicies.weft.internal
+  annotations:
+    helm.sh/resource-policy: keep
+spec:
+  group: weft.internal
+  scope: Namespaced
+  names:
+    kind: TrafficPolicy
+    plural: trafficpolicies
+    singular: trafficpolicy
+    categories:
+    - weft
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources:
+      status: {}
+    additionalPrinterColumns:
+    - name: Synced
+      type: string
+      jsonPath: .status.conditions[0].status
+    - name: Reason
+      type: string
+      jsonPath: .status.conditions[0].reason
+    - name: Age
+      type: date
+      jsonPath: .metadata.creationTimestamp
+    - name: Message
+      type: string
+      jsonPath: .status.conditions[0].message
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          spec:
+            type: object
+            description: >-
+              Settings for Gateways, or for the rules of routes that name this policy in an
+              ExtensionRef filter.
+            properties:
+              targetRefs:
+                type: array
+                maxItems: 16
+                items:
+                  type: object
+                  required:
+                  - name
+                  properties:
+                    group:
+                      type: string
+                    kind:
+                      type: string
+                    name:
+                      type: string
+                description: Gateways in this namespace.
+              fault:
+                type: object
+                properties:
+                  delay:
+                    type: object
+                    properties:
+                      duration:
+                        x-kubernetes-preserve-unknown-fields: true
+                        description: How long a request is held back.
+                      percent:
+                        type: number
+                        description: "No value: all requests."
+                    description: An injected delay.
+                  abort:
+                    type: object
+                    properties:
+                      status:
+                        type: integer
+                        minimum: 0
+                        description: The HTTP status of the response.
+                      percent:
+                        type: number
+                        description: "No value: all requests."
+                    description: An injected error response.
+                description: Delays or aborts requests, to test how their callers react.
+              sourceRanges:
+                x-kubernetes-preserve-unknown-fields: true
+              grpcWeb:
+                type: boolean
+                description: Translates gRPC-Web for backends with the protocol grpc or http2.
+          status:
+            type: object
+            properties:
+              conditions:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    type:
+                      type: string
+                    status:
+                      type: string
+                    reason:
+                      type: string
+                    message:
+                      type: string
+                    lastTransitionTime:
+                      type: string
+                    observedGeneration:
+                      type: integer
+              services:
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      type: string
+                    accounts:
+                      type: array
+                      items:
+                        type: string
+                description: The accounts for which each name such as svc:api stands.
