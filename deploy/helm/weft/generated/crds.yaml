@@ -1545,6 +1545,11 @@ spec:
                     type: boolean
                     description: Hashes the caller's IP address.
                 description: Keeps a caller on the split that its first request got. Not part of Consul.
+              connections:
+                type: boolean
+                description: >-
+                  Also divides TCP connections, so that the service needs no HTTP protocol. Not
+                  part of Consul.
               meta:
                 type: object
                 additionalProperties:
@@ -2455,6 +2460,39 @@ spec:
                           namespace:
                             type: string
                         description: A service that a listener of an ingress gateway exposes.
+                    sourceRanges:
+                      type: object
+                      properties:
+                        allow:
+                          type: array
+                          items:
+                            type: string
+                          description: >-
+                            The only accepted clients. Behind a trusted load balancer, this is the address
+                            that it forwards.
+                        deny:
+                          type: array
+                          items:
+                            type: string
+                          description: Clients that are refused, even if they are allowed.
+                        allowDirect:
+                          type: array
+                          items:
+                            type: string
+                          description: The only accepted sources of the TCP connection itself, such as a load balancer.
+                        denyDirect:
+                          type: array
+                          items:
+                            type: string
+                          description: Sources of the TCP connection itself that are refused, even if they are allowed.
+                      description: >-
+                        Allow and deny lists of IP addresses and CIDR blocks. A client must pass every
+                        list that is not empty. Not part of Consul.
+                    grpcWeb:
+                      type: boolean
+                      description: >-
+                        Translates gRPC-Web into gRPC for services with the protocol `grpc` or `http2`.
+                        Not part of Consul.
                   description: A listener of an ingress gateway.
               defaults:
                 type: object
@@ -2737,7 +2775,7 @@ spec:
                             description: Not supported.
                           peerName:
                             type: string
-                            description: The former name of `Peer`.
+                            description: The previous name of `Peer`.
                         description: >-
                           A cluster peer that can call an exported service. Partitions and sameness
                           groups are not supported.
@@ -3704,7 +3742,33 @@ spec:
                     description: An injected error response.
                 description: Delays or aborts requests, to test how their callers react.
               sourceRanges:
-                x-kubernetes-preserve-unknown-fields: true
+                type: object
+                properties:
+                  allow:
+                    type: array
+                    items:
+                      type: string
+                    description: >-
+                      The only accepted clients. Behind a trusted load balancer, this is the address
+                      that it forwards.
+                  deny:
+                    type: array
+                    items:
+                      type: string
+                    description: Clients that are refused, even if they are allowed.
+                  allowDirect:
+                    type: array
+                    items:
+                      type: string
+                    description: The only accepted sources of the TCP connection itself, such as a load balancer.
+                  denyDirect:
+                    type: array
+                    items:
+                      type: string
+                    description: Sources of the TCP connection itself that are refused, even if they are allowed.
+                description: >-
+                  Allow and deny lists of IP addresses and CIDR blocks. A client must pass every
+                  list that is not empty. Not part of Consul.
               grpcWeb:
                 type: boolean
                 description: Translates gRPC-Web for backends with the protocol grpc or http2.
