@@ -592,6 +592,22 @@ webhooks:
       service: {name: weft-controller, namespace: "weft", path: /validate}
     admissionReviewVersions: [v1]
     sideEffects: None
+  # Only warns about a route of a Service that displaces another object, or is overridden by one.
+  - name: routes.own-resources.weft.internal
+    namespaceSelector: {"matchLabels":{"kubernetes.io/metadata.name":"weft"}}
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    rules:
+      - {apiGroups: [gateway.networking.k8s.io], apiVersions: ["*"], resources: [httproutes, grpcroutes, tcproutes], operations: [CREATE, UPDATE]}
+    matchConditions:
+      - name: has-a-service
+        expression: has(object.spec.parentRefs) && object.spec.parentRefs.exists(parent, parent.kind == "Service")
+      - name: parents-have-changed
+        expression: oldObject == null || !has(oldObject.spec.parentRefs) || object.spec.parentRefs != oldObject.spec.parentRefs
+    clientConfig:
+      service: {name: weft-controller, namespace: "weft", path: /validate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
   - name: resources.weft.internal
     namespaceSelector: {"matchExpressions":[{"key":"kubernetes.io/metadata.name","operator":"NotIn","values":["kube-system","kube-public","weft"]}],"matchLabels":{"weft.internal/inject":"enabled"}}
     failurePolicy: Fail
@@ -601,6 +617,22 @@ webhooks:
     matchConditions:
       - name: spec-has-changed
         expression: oldObject == null || has(object.spec) != has(oldObject.spec) || (has(object.spec) && object.spec != oldObject.spec)
+    clientConfig:
+      service: {name: weft-controller, namespace: "weft", path: /validate}
+    admissionReviewVersions: [v1]
+    sideEffects: None
+  # Only warns about a route of a Service that displaces another object, or is overridden by one.
+  - name: routes.resources.weft.internal
+    namespaceSelector: {"matchExpressions":[{"key":"kubernetes.io/metadata.name","operator":"NotIn","values":["kube-system","kube-public","weft"]}],"matchLabels":{"weft.internal/inject":"enabled"}}
+    failurePolicy: Ignore
+    timeoutSeconds: 5
+    rules:
+      - {apiGroups: [gateway.networking.k8s.io], apiVersions: ["*"], resources: [httproutes, grpcroutes, tcproutes], operations: [CREATE, UPDATE]}
+    matchConditions:
+      - name: has-a-service
+        expression: has(object.spec.parentRefs) && object.spec.parentRefs.exists(parent, parent.kind == "Service")
+      - name: parents-have-changed
+        expression: oldObject == null || !has(oldObject.spec.parentRefs) || object.spec.parentRefs != oldObject.spec.parentRefs
     clientConfig:
       service: {name: weft-controller, namespace: "weft", path: /validate}
     admissionReviewVersions: [v1]
