@@ -1,7 +1,9 @@
 //! The page on backups, under load: restores and lost volumes, with both kinds of sidecar, node proxies and a gateway.
+//! On a busy machine, `SERVERS=1` avoids spurious elections.
 
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
+use jiff::Timestamp;
 use serde_json::json;
 use weft_testkit::kubernetes::{apply, sh, try_sh, until_prints};
 use weft_testkit::{SECOND, Scratch, repository, until_ok};
@@ -29,8 +31,8 @@ impl Page {
     /// Returns when the empty servers are ready.
     async fn lose_volumes(&self) {
         sh(&self.block("delete pvc")).await;
-        sh("kubectl -n weft wait --for create pod/weft-server-{0,1,2} --timeout 2m
-            kubectl -n weft wait --for condition=Ready pod/weft-server-{0,1,2} --timeout 3m")
+        sh("kubectl -n weft wait --for create pod/weft-server-0 --timeout 2m
+            kubectl -n weft wait --for condition=Ready pod/weft-server-0 --timeout 3m")
         .await;
     }
 }
@@ -90,7 +92,7 @@ async fn the_mesh_heals_without_the_restart_of_a_pod() {
 
 async fn start() {
     sh(&format!(
-        "weft k8s install {VALUES} {CNI} --set nodeProxy.enabled=true,connectInject.replicas=1 \
+        "weft k8s install {VALUES} {CNI} --set nodeProxy.enabled=true,connectInject.replicas=1,server.replicas=${{SERVERS:-3}} \
            --set connectInject.allowPlainText=false,connectInject.allowByDefault=false
          kubectl create namespace shop; kubectl label namespace shop weft.internal/inject=enabled
          kubectl create namespace nodes; kubectl label namespace nodes weft.internal/inject=node
@@ -101,10 +103,10 @@ async fn start() {
         application("api-v1", "api", ""),
         application("api-v2", "api", "weft.internal/proxy: envoy"),
         service("api", "app: api"),
-        caller("built-in", "http://api/"),
-        caller("envoy", "http://api/"),
-        caller("former", "http://api/"),
-        caller("stolen", "http://api/"),
+        caller("built-in", "api"),
+        caller("envoy", "api"),
+        caller("former", "api"),
+        caller("stolen", "api"),
     ];
     apply("shop", &with_sidecars.concat()).await;
     let on_nodes = [
@@ -112,23 +114,21 @@ async fn start() {
         application("db", "db", "").replace("127.0.0.1:", ""),
         service("db", "app: db"),
         intentions("db", &[("on-node", "allow")]),
-        caller("on-node", "http://db/ http://api.shop/"),
+        caller("on-node", "{db,api.shop}"),
     ];
     apply("nodes", &on_nodes.concat()).await;
 
     sh("kubectl -n shop wait --for condition=Programmed gateway/edge --timeout 3m").await;
     let gateway = sh("kubectl -n shop get gateway edge -o 'jsonpath={.status.addresses[0].value}'").await;
-    apply("default", &caller("visitor", &format!("http://{gateway}/"))).await;
+    apply("default", &caller("visitor", &gateway)).await;
     sh("kubectl wait --for condition=Ready pods --all -A --timeout 3m").await;
     until_calls_work(&[&CALLERS[..], &["-n shop former", "-n shop stolen"]].concat()).await;
 }
 
-/// A pod that logs the time and the status of each call.
-fn caller(name: &str, urls: &str) -> String {
+/// A pod that logs the status of each call. `hosts` is a pattern of curl, which also counts through the user names.
+fn caller(name: &str, hosts: &str) -> String {
     let script = format!(
-        "for _ in $(seq 9000); do for url in {urls}; do
-             echo $(date +%s) $(curl -s -m 5 -o /dev/null -w '%{{http_code}}' $url); sleep 0.3
-         done; done"
+        "exec curl -s -m 10 --rate 2/s -w '%{{stderr}}%{{http_code}}\\n' 'http://[1-9000]@{hosts}/' >/dev/null"
     );
     let annotations = if name == "envoy" { json!({"weft.internal/proxy": "envoy"}) } else { json!({}) };
     let containers = json!([{"name": "app", "image": "test/app:1", "args": [script]}]);
@@ -142,18 +142,19 @@ fn caller(name: &str, urls: &str) -> String {
 
 #[derive(Debug)]
 struct Call {
-    second: u64,
+    second: i64,
     is_ok: bool,
 }
 
-fn now() -> u64 {
-    UNIX_EPOCH.elapsed().unwrap().as_secs()
+fn now() -> i64 {
+    Timestamp::now().as_second()
 }
 
-async fn calls(caller: &str, since: u64) -> Vec<Call> {
-    let log = sh(&format!("kubectl logs -c app {caller}")).await;
+async fn calls(caller: &str, since: i64) -> Vec<Call> {
+    let log = sh(&format!("kubectl logs --timestamps -c app {caller}")).await;
     let lines = log.lines().filter_map(|line| line.split_once(' '));
-    let all = lines.map(|(second, status)| Call { second: second.parse().unwrap(), is_ok: status == "200" });
+    let all = lines
+        .map(|(time, status)| Call { second: time.parse::<Timestamp>().unwrap().as_second(), is_ok: status == "200" });
     all.filter(|call| call.second > since).collect()
 }
 
@@ -224,7 +225,7 @@ async fn heals<T>(name: &str, event: impl Future<Output = T>) -> usize {
 }
 
 /// Returns the time from which the pod is locked out.
-async fn withdraw_a_token() -> u64 {
+async fn withdraw_a_token() -> i64 {
     let uid = sh("kubectl -n shop get pod stolen -o 'jsonpath={.metadata.uid}'").await;
     sh(&format!("weft acl token delete --accessor-id {uid} --context test")).await;
     let lines = try_sh("weft k8s check").await.unwrap_err();

@@ -8,6 +8,7 @@ spec:
     - {name: former, action: allow}
     - {name: built-in, action: allow}
     - {name: envoy, action: allow}
+    - {name: edge, action: allow}
     - {name: stolen, action: allow}
     - {name: on-node, namespace: nodes, action: allow}
 ---
