@@ -28,11 +28,9 @@ pub(crate) fn of(fault: &Fault) -> String {
 /// is the same whichever of its entries was written last.
 pub(crate) fn of_conflict(operation: &TxnOp, message: &str) -> &'static str {
     const OF_CHAINS: [&str; 3] = ["discovery chain ", "detected circular ", "service \""];
-    const REFERENCES: [(Kind, &str); 6] = [
-        (Kind::IngressGateway, "Listeners"),
+    const REFERENCES: [(Kind, &str); 4] = [
         (Kind::ProxyDefaults, "Config.protocol"),
         (Kind::ServiceDefaults, "Protocol"),
-        (Kind::ServiceIntentions, "Sources"),
         (Kind::ServiceRouter, "Routes"),
         (Kind::ServiceSplitter, "Splits"),
     ];

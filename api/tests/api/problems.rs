@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
-use weft_model::Problem;
+use weft_model::feature::LEVEL;
+use weft_model::{Command, Problem};
 use weft_testkit::corpus::{self, Captured};
 
 use crate::support::Agent;
@@ -96,20 +97,18 @@ async fn a_transaction_names_the_operation_and_its_field() {
 #[tokio::test]
 async fn a_conflict_between_entries_names_the_field_of_the_written_one() {
     let agent = Agent::start().await;
+    agent.store.propose(Command::Level(LEVEL)).await.unwrap();
     let defaults = |protocol: &str| json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol});
     let splitter = |name: &str| json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 100}]});
     agent.done("/v1/config", defaults("http")).await;
     agent.done("/v1/config", splitter("web")).await;
 
     let resolver = |field: &str, value: Value| json!({"Kind": "service-resolver", "Name": "web", field: value});
-    let permission = json!({"Action": "allow", "HTTP": {"PathExact": "/"}});
-    let sources = json!([{"Name": "web", "Permissions": [permission]}]);
     for (entry, field) in [
         (defaults("tcp"), "Protocol"),
         (splitter("db"), "Splits"),
         (resolver("Redirect", json!({"Service": "db"})), "Redirect"),
         (resolver("Failover", json!({"*": {"Service": "db"}})), "Failover"),
-        (json!({"Kind": "service-intentions", "Name": "db", "Sources": sources}), "Sources"),
     ] {
         let operations = json!([{"Config": {"Verb": "set", "Entry": entry}}]);
         for (path, body) in [("/v1/config", &entry), ("/v1/txn", &operations), ("/v1/txn?dry-run", &operations)] {
