@@ -52,11 +52,11 @@ async fn the_gauges_of_a_server_have_the_described_labels() {
 }
 
 /// Most metrics appear only in some situations, so their names come from the files that create metrics: each first
-/// argument of a constructor, and each dotted name in an array or tuple.
+/// argument of a constructor, and each dotted name in a list of names or a line of pairs.
 fn names_in_source() -> BTreeSet<String> {
     let constructor =
         Regex::new(r#"(?:Gauge::new\(|Gauge::count\(|Gauge \{\s*name:|\.counter\(|\.timer\()\s*"([^"]+)""#).unwrap();
-    let listed = Regex::new(r#"(?m)(?:^ +|[ \[]\()"([a-z_-]+\.[a-z_.]+)","#).unwrap();
+    let listed = Regex::new(r#"(?m)(?:^ +|\[\(|, \()"([a-z_-]+\.[a-z_.]+)","#).unwrap();
 
     let mut names = BTreeSet::new();
     for text in SOURCES.iter().flat_map(|folder| product_code(&repository().join(folder))) {
