@@ -19,12 +19,15 @@ pub(super) fn name_for(settings: &Settings, service: &Key) -> String {
     format!("{start}-{}", names::digest(&tag, 6))
 }
 
+pub(super) fn filter_for(settings: &Settings, service: &Key) -> String {
+    has_tag(&names::selected_by(&settings.cluster, &service.namespace, &service.name))
+}
+
 /// Adds that subset to the resolver of an account, and returns its name. `None` if somebody else has the resolver.
 pub(super) fn add_for(settings: &Settings, entries: &mut Entries<'_>, service: &Key, account: &str) -> Option<String> {
-    let tag = names::selected_by(&settings.cluster, &service.namespace, &service.name);
     let subset = name_for(settings, service);
     let resolver = entries.shared(Kind::ServiceResolver, account).ok()?;
-    resolver["Subsets"][&subset] = json!({"Filter": has_tag(&tag)});
+    resolver["Subsets"][&subset] = json!({"Filter": filter_for(settings, service)});
     Some(subset)
 }
 

@@ -180,15 +180,17 @@ impl<'a> Matcher<'a> {
             }
         }
 
+        let starts_at = |start: &str| self.starts.get(name).is_some_and(|starts| starts.contains(start));
         if matches!(entry.kind(), Kind::ServiceRouter | Kind::ServiceSplitter)
-            && let Some(starts) = self.starts.get(name)
-            && !starts.contains(Backend::ROUTER)
-            && (entry.kind() == Kind::ServiceRouter || !starts.contains(Backend::SPLITTER))
+            && !starts_at(Backend::ROUTER)
+            && (entry.kind() == Kind::ServiceRouter || !starts_at(Backend::SPLITTER))
+            && self.selected.values().any(|accounts| accounts.contains(name))
             && !self.called.contains(name)
             && is_wanted(Code::UnknownService, entry)
         {
             warnings.push(format!(
-                "calls to Services bypass it, because each Service of {name} has its own routes or selects only some of its pods"
+                "calls to Services bypass it, because each Service of {name} has its own routes, is headless, or \
+                 selects only some of its pods"
             ));
         }
         warnings

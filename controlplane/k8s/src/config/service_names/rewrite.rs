@@ -109,6 +109,17 @@ impl Rewriter<'_> {
             }
         }
 
+        // A resolver is invalid without the subsets of its own service to which it leads.
+        for (account, service) in &self.result.subsets {
+            if self.kind == Kind::ServiceResolver
+                && *account == self.own_name()
+                && let subsets @ (Value::Null | Value::Object(_)) = &mut spec.fields["subsets"]
+            {
+                subsets[subsets::name_for(self.settings, service)] =
+                    json!({"filter": subsets::filter_for(self.settings, service)});
+            }
+        }
+
         match self.subject.clone() {
             None => {}
             Some((_, account)) if self.kind == Kind::ServiceIntentions => {
@@ -255,11 +266,7 @@ impl Rewriter<'_> {
             (_, _) => return Err(unresolved(&service, "has pods of several accounts: name one, or use an HTTPRoute")),
         };
 
-        let own = match (&self.subject, text(&self.resource.spec, "name")) {
-            (Some((_, account)), _) => account.name.clone(),
-            (None, "") => qualify(self.mirror, self.resource.name()),
-            (None, name) => qualify(self.mirror, name),
-        };
+        let own = self.own_name();
         let is_version = field.role == Role::Version;
         if is_version && split(&account.name).0 != split(&own).0 {
             return Err(unresolved(&service, "is not in the namespace of the canary"));
@@ -285,6 +292,15 @@ impl Rewriter<'_> {
         }
         self.result.subsets.insert((account.name, service));
         Ok(())
+    }
+
+    /// The full name of the entry that is being written.
+    fn own_name(&self) -> String {
+        match (&self.subject, text(&self.resource.spec, "name")) {
+            (Some((_, account)), _) => account.name.clone(),
+            (None, "") => qualify(self.mirror, self.resource.name()),
+            (None, name) => qualify(self.mirror, name),
+        }
     }
 
     fn omit(&mut self, service: &Key, account: &Account) {
