@@ -28,6 +28,8 @@ import { byText, fullName, percent, ruleName, splitName } from './format.js';
  */
 
 export const OUTSIDE = 'outside the mesh';
+/** The endpoints of a Kubernetes Service that have no proxy: the name of its resolver, or the form that `weft ui` gives it. */
+const UNMESHED_SERVICE = /^[a-z0-9-]+((_[a-z0-9-]+){3}|\.[a-z0-9-]+\.svc)(_[a-z0-9]+-\d+)?$/;
 /** @type {Health[]} from worst to best */
 export const HEALTHS = ['failing', 'degraded', 'unknown', 'recovered', 'healthy'];
 
@@ -49,7 +51,8 @@ export function join(dc, topology, edges, refusals, isFiltered) {
   const service = (name, datacenter, peer) => {
     const place = peer ? `peer ${peer}` : datacenter && datacenter !== dc ? datacenter : undefined;
     const id = JSON.stringify(place ? [name, place] : [name]);
-    const group = place ?? (isFiltered ? 'not readable' : 'not registered');
+    const absence = isFiltered ? 'not readable' : 'not registered';
+    const group = place ?? (UNMESHED_SERVICE.test(name) ? OUTSIDE : absence);
     if (!services.has(id))
       services.set(id, { id, name, group, place, dc: peer ? undefined : place, health: 'unknown' });
     return /** @type {Service} */ (services.get(id));

@@ -68,6 +68,18 @@ async function cases(test, tab) {
   await answerWith(tab, served);
   const withMesh = (answers, use) => showMesh(tab, served, answers).then(use);
 
+  await test.test('long names stay in their boxes, and a Service without proxies is outside the mesh', () => {
+    const answers = describeMesh({ 'bookinfo-productpage': ['wwwwwwwwwwwwwwww'], wwwwwwwwwwwwwwww: [] });
+    answers['/v1/weft/topology'].Calls.push({ From: 'bookinfo-productpage', To: 'db.shop.svc', Upstream: true });
+    return withMesh(answers, async () => {
+      await shows(tab, 'outside the mesh');
+      const ends = await tab
+        .locator('.box text')
+        .evaluateAll((texts) => texts.map((text) => text.getBBox().x + text.getBBox().width));
+      assert.ok(ends.length === 9 && Math.max(...ends) < 156, `${ends}`);
+    });
+  });
+
   await test.test('15 services fit the window and use its width, in frames by namespace, datacenter and peer', () =>
     withMesh(describeMesh(), async () => {
       const { canvas, boxes, frames } = await assertFits(tab, 15 + 2);

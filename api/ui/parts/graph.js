@@ -30,7 +30,9 @@ import { viewport } from './viewport.js';
  */
 
 const [BOX_WIDTH, BOX_HEIGHT, CHIP_HEIGHT] = [156, 46, 16];
-const NAME_MAX = 17;
+/** The room for the texts of a box, and their fonts as in the style sheet. */
+const TEXT_WIDTH = BOX_WIDTH - 32;
+const [NAME_FONT, DETAIL_FONT] = ['600 13px', '12px'];
 const LETTER_WIDTH = 6.4;
 const LABEL_LETTERS_MAX = 22;
 /** A graph with more boxes draws the calls to hubs as chips. */
@@ -265,14 +267,14 @@ function box({ id, name, title = name, detail, health, address, isCentre, troubl
   const isFold = troubledShare !== undefined;
   const chip = ({ name, look }, at) =>
     svg`<text class="arrow hub ${look}" x="26" y=${BOX_HEIGHT + 6 + at * CHIP_HEIGHT}>
-      ${look === 'refused' ? '✕' : '→'} ${shortened(name, NAME_MAX)}</text>`;
+      ${fittedToBox(`${look === 'refused' ? '✕' : '→'} ${name}`, DETAIL_FONT)}</text>`;
   const content = svg`
     <title>${name}: ${health}, ${detail}</title>
     ${isFold ? svg`<rect x="4" y="-4" width=${BOX_WIDTH} height=${height} rx="6"/>` : nothing}
     <rect width=${BOX_WIDTH} height=${height} rx="6"/>
     <text class="shape" x="10" y="19" aria-hidden="true">${SHAPES[health]}</text>
-    <text class="name" x="26" y="19">${shortened(title, NAME_MAX)}</text>
-    <text class="detail" x="26" y="35">${shortened(detail, NAME_MAX + 3)}</text>
+    <text class="name" x="26" y="19">${fittedToBox(title, NAME_FONT)}</text>
+    <text class="detail" x="26" y="35">${fittedToBox(detail, DETAIL_FONT)}</text>
     ${
       troubledShare
         ? svg`<path class="bar" d="M6,${height - 1}h${Math.max(3, troubledShare * (BOX_WIDTH - 12))}"/>`
@@ -288,3 +290,19 @@ function box({ id, name, title = name, detail, health, address, isCentre, troubl
 
 /** @type {(text: string, most: number) => string} */
 const shortened = (text, most) => (text.length > most ? `${text.slice(0, most - 1)}…` : text);
+
+const ruler = /** @type {CanvasRenderingContext2D} */ (document.createElement('canvas').getContext('2d'));
+
+/**
+ * Letters differ too much in width to be counted. The middle is left out, because names often share their beginning.
+ * @type {(text: string, font: string) => string}
+ */
+function fittedToBox(text, font) {
+  ruler.font = `${font} ${getComputedStyle(document.body).fontFamily}`;
+  let fitted = text;
+  for (let kept = text.length - 1; kept > 2 && ruler.measureText(fitted).width > TEXT_WIDTH; kept--) {
+    const start = Math.floor(kept / 3);
+    fitted = `${text.slice(0, start)}…${text.slice(start - kept)}`;
+  }
+  return fitted;
+}
