@@ -119,6 +119,10 @@ async fn requests_are_counted(own: BuiltInProxy, protocol: &str) {
         if is_exact && service["P50"].is_number() { Ok(()) } else { Err(answer.to_string()) }
     })
     .await;
+
+    // A proxy that starts in this mode gets all its listeners at once.
+    let second = mesh.add_instance("api-2").await;
+    until_answered(second.public, "/", Some(200)).await;
 }
 
 /// Connects to a local port from `127.0.0.HOST`.

@@ -104,6 +104,12 @@ impl Body for Cluster {
                 .collect();
         }
 
+        // A public listener waits for this cluster, which must therefore wait for no listener. Its internal listener needs no
+        // warming, and comes in the same response as the public one.
+        if self.name.starts_with(PLAIN_REQUESTS) {
+            return Vec::new();
+        }
+
         // A cluster without EDS can only refer to an internal listener.
         let eds = cluster::ClusterDiscoveryType::Type(cluster::DiscoveryType::Eds.into());
         if self.cluster_discovery_type != Some(eds) {
@@ -117,6 +123,9 @@ impl Body for Cluster {
         vec![pointer(ResourceType::ClusterLoadAssignment, name)]
     }
 }
+
+/// How the names begin of the internal listener in which Envoy counts plaintext requests, and of its cluster.
+pub(crate) const PLAIN_REQUESTS: &str = "plain_requests~";
 
 /// The listener of the same proxy to which a cluster leads.
 fn internal_listener(cluster: &Cluster) -> Option<&str> {

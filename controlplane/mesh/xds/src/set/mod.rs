@@ -8,6 +8,7 @@ mod kind;
 mod resource;
 mod resource_set;
 
+pub(crate) use body::PLAIN_REQUESTS;
 pub use body::{Body, Ref};
 pub use kind::{KINDS, Kind, PerType, ResourceType};
 pub use resource::{Name, Resource, Undecodable, Version};

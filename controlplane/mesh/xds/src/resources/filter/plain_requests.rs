@@ -32,7 +32,7 @@ use super::{grpc_stats, hcm, network, router, tcp_proxy};
 use crate::resources::application;
 use crate::resources::common::{boolean, http1_protocol_options, millis, uint};
 use crate::resources::on_demand::internal_endpoint;
-use crate::set::Resource;
+use crate::set::{PLAIN_REQUESTS, Resource};
 
 const STAT_PREFIX: &str = "plain_requests";
 const HTTP_INSPECTOR: &str = "type.googleapis.com/envoy.extensions.filters.listener.http_inspector.v3.HttpInspector";
@@ -71,7 +71,7 @@ pub(in crate::resources) fn resources(spec: &Inbound) -> Vec<Resource> {
 }
 
 fn internal_name(spec: &Inbound) -> String {
-    format!("{STAT_PREFIX}~{}", spec.cluster())
+    format!("{PLAIN_REQUESTS}{}", spec.cluster())
 }
 
 fn listener(spec: &Inbound, counting: &str) -> Listener {
