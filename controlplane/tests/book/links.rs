@@ -7,10 +7,16 @@ use std::path::{Path, PathBuf};
 fn relative_links_name_existing_files_and_headings() {
     let clone = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     let mut broken = Vec::new();
-    for page in [".", "docs", "docs/book", "docs/book/reference", "docs/decisions", "docs/development", "jepsen"]
-        .iter()
-        .flat_map(|folder| pages(&clone.join(folder)))
-    {
+    let docs = [".", "docs", "docs/book", "docs/book/reference", "docs/decisions", "docs/development"];
+    let code = [
+        "api",
+        "jepsen",
+        "proxy-lite",
+        "controlplane/mesh/xds",
+        "controlplane/tests/bench",
+        "controlplane/tests/deploy/clients",
+    ];
+    for page in docs.iter().chain(&code).flat_map(|folder| pages(&clone.join(folder))) {
         let text = prose(&page);
         let targets = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
         for target in targets.filter(|target| !target.contains("://")) {

@@ -1,4 +1,4 @@
-"""Runs the tests of Consul's Go client. Exactly those fail that the manual lists: go_suite.py VERSION [TEST...]"""
+"""Runs the tests of Consul's Go client. Exactly those fail that the README lists: go_suite.py VERSION [TEST...]"""
 import re
 import shutil
 import subprocess
@@ -10,9 +10,9 @@ from common import HERE, PROGRAM, certificate, run
 from tools import VIA_CLIENT
 
 version, *only = sys.argv[1:]
-manual = (HERE / "../../../../../docs/book/reference/consul-programs.md").read_text()
+manual = (HERE / "../README.md").read_text()
 if not VIA_CLIENT:
-    manual = manual.partition("### Through a client agent")[0]
+    manual = manual.partition("## Through a client agent")[0]
 excepted = {name for name, only_in in re.findall(r"`(Test\w+)`(?: \((v[\d.]+)\))?", manual) if only_in in ("", version)}
 # The result of these depends on timing.
 undecided = set(re.findall(r"`(Test\w+)` \(at times\)", manual))
@@ -50,4 +50,4 @@ agent = "a client agent" if VIA_CLIENT else "a server"
 print(f"Go client {version} with {agent}: {sum(passed for _, passed in results)} of {len(results)} tests passed")
 if unexpected := [f"{name} {'passes' if passed else 'fails'}" for name, passed in results
                   if passed == (name in excepted) and name not in undecided]:
-    sys.exit("unlike the manual says:\n" + "\n".join(unexpected))
+    sys.exit("unlike the README says:\n" + "\n".join(unexpected))
