@@ -49,7 +49,7 @@ say "projects on servers move in with the operator's token, and weft verify agre
 
 write 'Kind = "service-resolver" Name = "db" Redirect { Datacenter = "dc2" }'
 docker server stop shop_db_1 >/dev/null
-admin 'weft acl set-agent-token dns "$(cat /etc/weft.d/management.token)"' >/dev/null
+admin "weft acl set-agent-token dns $(<"$work/server/root/etc/weft.d/management.token")" >/dev/null
 until_ok prints '^db ' call server worker db.virtual.consul
 fails call server intruder db.virtual.consul
 admin 'weft config delete --kind service-resolver --name db' >/dev/null

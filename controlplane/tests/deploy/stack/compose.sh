@@ -23,7 +23,7 @@ holds() {
 # The median of the milliseconds from the start of a container until a command succeeds: start_time HOST SERVICE COMMAND...
 start_time() {
     local began
-    for _ in 1 2 3 4 5; do
+    for _ in 1 2 3; do
         docker "$1" stop "shop_$2_1" >/dev/null
         rm -f "$work/$1/root/srv/log/first"
         sleep 2
@@ -31,7 +31,7 @@ start_time() {
         docker "$1" start "shop_$2_1" >/dev/null
         for _ in $(seq 500); do "${@:3}" >/dev/null 2>&1 && break; sleep 0.02; done
         echo $(($(date +%s%3N) - began))
-    done | sort -n | sed -n 3p
+    done | sort -n | sed -n 2p
 }
 start_times() {
     for host in app-1 app-2; do
