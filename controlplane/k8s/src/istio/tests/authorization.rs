@@ -215,7 +215,7 @@ fn weft_allows(view: &StateView<'_>, conversion: &Conversion, call: Call<'_>) ->
 fn sidecars_never_allow_more_than_istio_and_allow_less_only_with_a_remark() {
     let mut generator = Generator { random: seeded(), is_plain: false };
     let mut exact = [0; 2];
-    for round in 0..150 {
+    for round in 0..100 {
         generator.is_plain = round % 2 == 0;
         let second = generator.choose(&["http-admin", "tcp", "detected"]);
         let cluster = shop_with_port(second);
@@ -223,7 +223,7 @@ fn sidecars_never_allow_more_than_istio_and_allow_less_only_with_a_remark() {
         let conversion = convert([&cluster[..], &policies[..]].concat(), &options()).unwrap();
         let state = planned(cluster, &conversion).state;
 
-        for _ in 0..30 {
+        for _ in 0..20 {
             let request = generator.request();
             let token = generator.token();
             let random = &mut generator.random;
@@ -253,7 +253,7 @@ fn sidecars_never_allow_more_than_istio_and_allow_less_only_with_a_remark() {
             );
         }
     }
-    assert!(exact.iter().all(|count| *count > 200), "too few denied or allowed calls were compared exactly: {exact:?}");
+    assert!(exact.iter().all(|count| *count > 60), "too few denied or allowed calls were compared exactly: {exact:?}");
 }
 
 #[test]

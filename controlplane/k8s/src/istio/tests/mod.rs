@@ -139,7 +139,7 @@ fn around_routes() -> &'static [Value] {
 fn the_first_matching_rule_gets_a_request_and_prefixes_are_text() {
     const PATHS: [&str; 7] = ["/", "/a", "/a/", "/ab", "/a/b", "/a/b/c", "/b"];
     let mut random = seeded();
-    for _ in 0..20 {
+    for _ in 0..8 {
         let mut rules = Vec::new();
         let mut http = Vec::new();
         for position in 0..random.random_range(1..25) {

@@ -48,7 +48,7 @@ impl Route<'_> {
 
         if rule.get("redirect").is_set() {
             filters.push(redirect(&rule.get("redirect")));
-        } else {
+        } else if !rule.get("directResponse").is_set() && !rule.get("delegate").is_set() {
             let mut backends = self.backends(&rule.get("route"), output);
             for (backend, item) in backends.iter_mut().zip(rule.get("route").items()) {
                 backend["filters"] = header_filters(&item.get("headers")).into();
