@@ -3741,6 +3741,47 @@ spec:
                         description: "No value: all requests."
                     description: An injected error response.
                 description: Delays or aborts requests, to test how their callers react.
+              retry:
+                type: object
+                description: Retries, with the fields of a ServiceRouter's destination.
+                properties:
+                  numRetries:
+                    type: integer
+                    minimum: 0
+                    description: >-
+                      The largest number of retries of a request; by default 1 if there is a
+                      condition for retries.
+                  perTryTimeout:
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: >-
+                      The timeout of each try; by default 15s with the setting
+                      `allow_long_responses`, except for `grpc` and with `RequestTimeout`, `NoTimeout` or `HedgeAfter`.
+                  retryOn:
+                    type: array
+                    items:
+                      type: string
+                    description: The conditions for a retry, such as `5xx` or `reset`.
+                  retryOnStatusCodes:
+                    type: array
+                    items:
+                      type: integer
+                      minimum: 0
+                    description: The HTTP statuses after which a request is retried.
+                  retryMethods:
+                    type: array
+                    items:
+                      type: string
+                    description: "The methods whose requests may be sent again; empty: the idempotent methods."
+                  retryBackOff:
+                    type: object
+                    properties:
+                      base:
+                        x-kubernetes-preserve-unknown-fields: true
+                        description: The base of the exponentially growing pause between retries; by default 25ms.
+                      max:
+                        x-kubernetes-preserve-unknown-fields: true
+                        description: The longest pause between retries; by default ten times `Base`.
+                    description: "The pause before a retry: random, and longer with each retry."
               sourceRanges:
                 type: object
                 properties:
