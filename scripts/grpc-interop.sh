@@ -24,7 +24,7 @@ cd controlplane/tests/deploy/clients/grpc
 ln -sfn "$(dirname "$python")" "$cached/python"
 command -v npm >/dev/null || scripts/packages.sh nodejs npm
 npm install --silent --no-save --prefix "$cached" @bufbuild/protobuf@2.17.0 @connectrpc/connect@2.1.2 @connectrpc/connect-node@2.1.2 \
-    @grpc/grpc-js@1.14.7 grpc-web@2.1.1 xmlhttprequest-ssl@4.0.0 >&2
+    @grpc/grpc-js@1.14.7 grpc-web@2.1.1 >&2
 rm -rf "$cached/java"
 mvn --batch-mode --quiet --strict-checksums --file proxyless/pom.xml -Dmaven.repo.local="$WEFT_CACHE/maven" \
     org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory="$cached/java" >&2

@@ -5,7 +5,29 @@
 const assert = require("node:assert/strict");
 const { setTimeout: sleep } = require("node:timers/promises");
 
-global.XMLHttpRequest = require("xmlhttprequest-ssl");
+// The part of a browser's XMLHttpRequest that grpc-web uses, with a response that grows as it arrives.
+global.XMLHttpRequest = class {
+  readyState = 0;
+  responseText = "";
+  headers = new Headers();
+
+  open(method, url) { Object.assign(this, { method, url }); }
+  setRequestHeader(name, value) { this.headers.append(name, value); }
+  getResponseHeader(name) { return this.received.get(name); }
+  getAllResponseHeaders() { return [...this.received].map((header) => header.join(": ")).join("\r\n"); }
+
+  async send(body) {
+    const response = await fetch(this.url, { method: this.method, headers: this.headers, body });
+    Object.assign(this, { readyState: 3, status: response.status, received: response.headers });
+    for await (const chunk of response.body) {
+      this.responseText += Buffer.from(chunk);
+      this.onreadystatechange();
+    }
+    this.readyState = 4;
+    this.onreadystatechange();
+  }
+};
+
 const { StringValueSchema } = require("@bufbuild/protobuf/wkt");
 const { create, fromBinary, toBinary } = require("@bufbuild/protobuf");
 const { createGrpcWebTransport } = require("@connectrpc/connect-node");
@@ -103,7 +125,7 @@ async function main([serverPort, ...gateways]) {
     ];
     for (const [name, call] of Object.entries(clients)) {
       for (const [text, ...wanted] of cases) {
-        const found = await call(url, text);
+        const found = await Promise.race([call(url, text), sleep(20000, "no answer")]);
         assert.deepEqual(found, wanted, `${name}: "${text.slice(0, 20)}" got ${JSON.stringify(found).slice(-80)}`);
       }
       console.log(`${url}, ${name}: ${cases.length} cases pass`);
