@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use weft_mesh::authz::{Terms, authz, evaluate};
 use weft_mesh::peers::{consumers, wanted_routes};
-use weft_mesh::plan::{ListenerForm, ProxyId, plan};
+use weft_mesh::plan::{ListenerForm, Plan, ProxyId, plan};
 use weft_mesh::{Mesh, Part, Scope, routing};
 use weft_model::acl::SecretHash;
 use weft_model::ca::{CaRoot, CaState};
@@ -183,10 +183,32 @@ fn a_route_alone_gives_a_peer_no_service_and_no_secret() {
     }
 }
 
-/// The routes and the notices of a sidecar with the upstream `shop`. `alias` leads to `api` at a peer that has sent `routes`.
-fn imported(routes: &str, of_shop: &Value, level: u32) -> (String, String) {
+#[test]
+fn a_peer_splits_connections_as_the_exporter_does() {
+    let mut state = peered();
+    let splits = json!([{"Weight": 80}, {"Weight": 20, "Service": "next"}]);
+    let splitter =
+        |connections| json!({"Kind": "service-splitter", "Name": "api", "Connections": connections, "Splits": splits});
+    assert!(run(&mut state, upsert(splitter(false))).is_err());
+    run(&mut state, upsert(splitter(true))).unwrap();
+    run(&mut state, upsert(exports(&["api", "next"]))).unwrap();
+
+    let tcp = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "tcp"}});
+    let shop = json!({"Kind": "service-resolver", "Name": "shop", "Redirect": {"Service": "alias"}});
+    let plan = importer(&routes_for_east(&state).routes, [tcp, shop], feature::SETTINGS);
+    let mut weights = Vec::new();
+    for part in &plan.parts {
+        if let Part::Outbound(outbound) = part {
+            weights.extend(outbound.split.iter().map(|(cluster, weight)| (cluster.target.subset.as_str(), *weight)));
+        }
+    }
+    assert_eq!(weights, [("", 8000), ("/next", 2000)]);
+}
+
+/// The plan of a sidecar with the upstream `shop`. `alias` leads to `api` at a peer that has sent `routes`.
+fn importer(routes: &str, entries: impl IntoIterator<Item = Value>, level: u32) -> Plan {
     let alias = json!({"Kind": "service-resolver", "Name": "alias", "Redirect": {"Service": "api", "Peer": "west"}});
-    let mut state = with_http([alias, of_shop.clone()]);
+    let mut state = with_http([alias].into_iter().chain(entries));
     run(&mut state, Command::Level(level)).unwrap();
     let mut cluster = PeerCluster::clone(&described("west.consul"));
     cluster.services.insert("api".into(), ServiceProtocols::default());
@@ -208,7 +230,12 @@ fn imported(routes: &str, of_shop: &Value, level: u32) -> (String, String) {
         dns_domains: Vec::new(),
     };
     let id = ProxyId { node: "n1".into(), id: "proxy".into() };
-    let plan = plan(&Mesh::new(scope), &StateView::new(&state), &id, ListenerForm::default()).unwrap();
+    plan(&Mesh::new(scope), &StateView::new(&state), &id, ListenerForm::default()).unwrap()
+}
+
+/// The routes and the notices of such a sidecar.
+fn imported(routes: &str, of_shop: &Value, level: u32) -> (String, String) {
+    let plan = importer(routes, [of_shop.clone()], level);
     let mut lines = Vec::new();
     for part in &plan.parts {
         let Part::Routes(table) = part else { continue };
