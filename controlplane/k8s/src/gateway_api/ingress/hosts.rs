@@ -15,7 +15,7 @@ use crate::kubernetes::Key;
 use crate::names;
 
 /// The most hosts of a class. One transaction writes the three entries of each host with TLS.
-const HOSTS_MAX: usize = 150;
+pub(super) const HOSTS_MAX: usize = 150;
 
 /// The hosts by their names. The empty name stands for all other hosts.
 pub(super) type Hosts<'a> = BTreeMap<&'a str, Host<'a>>;

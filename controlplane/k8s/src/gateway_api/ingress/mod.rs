@@ -10,6 +10,7 @@ mod hosts;
 mod paths;
 mod routes;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -53,14 +54,21 @@ pub(crate) fn gateways(settings: &Settings, cluster: &Cluster) -> Vec<Arc<Gatewa
     classes(cluster).map(|class| Arc::new(gateway(settings, class))).collect()
 }
 
-/// The Secrets that the Ingresses of weft's classes name.
+/// The Secrets that the Ingresses of weft's classes name. Each round reads them all, so a namespace gets no more than
+/// it could have hosts.
 pub(super) fn secrets(settings: &Settings, cluster: &Cluster) -> Vec<Key> {
-    let mut secrets = Vec::new();
-    for ingress in classes(cluster).flat_map(|class| of_class(settings, cluster, class)) {
-        let named = ingress.spec.tls.iter().filter(|tls| !tls.secret_name.is_empty());
-        secrets.extend(named.map(|tls| Key::new(ingress.namespace(), &tls.secret_name)));
+    let mut secrets = BTreeMap::<_, BTreeSet<Key>>::new();
+    for class in classes(cluster) {
+        for ingress in of_class(settings, cluster, class) {
+            let of_namespace = secrets.entry((class.name(), ingress.namespace().to_owned())).or_default();
+            for tls in &ingress.spec.tls {
+                if !tls.secret_name.is_empty() && of_namespace.len() < hosts::HOSTS_MAX {
+                    of_namespace.insert(Key::new(ingress.namespace(), &tls.secret_name));
+                }
+            }
+        }
     }
-    secrets
+    secrets.into_values().flatten().collect()
 }
 
 /// Adds the config entries of all classes, and their Gateways to `gateways`.
