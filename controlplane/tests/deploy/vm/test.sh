@@ -259,7 +259,7 @@ envoy_compiles_lua_in_the_unit() {
     configure 'Kind = "service-defaults" Name = "far" Destination { Addresses = ["fd81::/64"] Ports = [80] Direct = true }'
     weft intention create worker far >/dev/null
     guest 'echo proxy = \"envoy\" >>/etc/weft-transparent.hcl && systemctl restart weft-transparent'
-    until_ok prints '^server: envoy' curl -si -m 20 127.0.0.1:5000
+    until_ok prints '"Program": *"envoy"' weft proxies --service api --format json
     is_in_mesh
     python3 "$here/traffic.py" upgrade 127.0.0.1 5000
     until_ok weft verify
