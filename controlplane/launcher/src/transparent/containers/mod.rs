@@ -78,8 +78,6 @@ pub(super) struct Containers {
     deadlines: BTreeMap<String, Instant>,
     /// The proxies whose namespace has ended.
     stranded: BTreeSet<String>,
-    /// The instances whose proxy listened in the previous round.
-    resumed: BTreeSet<String>,
     /// The gate, and the generation of the host's rules that it has made.
     gate: Option<(Script, Option<u32>)>,
     owned_gate: OwnedGate,
@@ -97,7 +95,6 @@ impl Containers {
             sockets: BTreeMap::new(),
             deadlines: BTreeMap::new(),
             stranded: BTreeSet::new(),
-            resumed: BTreeSet::new(),
             // The previous process may have left a gate that has to go.
             gate: saved.released.is_some().then(|| (Script::default(), None)),
             owned_gate: OwnedGate::default(),
@@ -273,6 +270,12 @@ impl Machine {
                     .insert(format!("{}: this needs the kernel module nf_conntrack_netlink: {error}", instance.name));
                 continue;
             }
+            if instance.phase == Phase::Held
+                && let Err(error) = namespace.enter(waiting::resume_in_background)
+            {
+                waiting::warn(&error);
+            }
+
             instance.phase = Phase::Protected;
             if let Some(released) = released {
                 released.extend(&instance.links);
@@ -291,25 +294,6 @@ impl Machine {
             faults.push(format!("cannot hold new containers: {}", features::explain(error, &[Feature::Bridge])));
         }
         self.register_containers();
-        self.resume_connections();
-    }
-
-    /// Ends the wait of the connections whose proxy has begun to listen. That works only once for each, so not earlier.
-    fn resume_connections(&mut self) {
-        let previous = std::mem::take(&mut self.containers.resumed);
-        for (id, instance) in &self.state.containers.instances {
-            let Some(namespace) = instance.netns.as_ref().and_then(|path| self.namespaces.get(path)) else { continue };
-            if instance.phase != Phase::Protected || !instance.is_proxy_listening {
-                continue;
-            }
-
-            self.containers.resumed.insert(id.clone());
-            if !previous.contains(id)
-                && let Err(error) = namespace.enter(waiting::resume)
-            {
-                tracing::warn!("the first calls of {} wait a second, for lack of a raw socket: {error}", instance.name);
-            }
-        }
     }
 
     /// Writes the gate if it has changed, or if anybody has changed any rule. Its listing would change with each link.

@@ -4,25 +4,52 @@
 //! sends a reset and keeps connecting, and since Linux 5.6 it makes its first retransmission immediately. Conntrack creates
 //! no entry for a SYN-ACK, so the rules redirect that retransmission like any other.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use rustix::net::{AddressFamily, SendFlags, SocketFlags, SocketType, ipproto};
 use weft_base::tcp_sockets::{self, TcpState};
+use weft_model::catalog::TransparentProxy;
 
 use super::PROXY_USER;
+use crate::transparent::listening_ports;
 use crate::transparent::rules::WRONG_ACKNOWLEDGEMENT;
 
 /// Further connections wait for their timers.
 const RESUMED_MAX: usize = 1024;
+/// For how long, and how often, the listener of the proxy is looked for.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(15);
 
 const TCP: u8 = 6;
 const TCP_LENGTH: u8 = 20;
 const SYN_ACK: u8 = 0x12;
 const HOP_LIMIT: u8 = 64;
 
-/// Resumes the connections in the network namespace of the calling thread.
-pub(super) fn resume() -> io::Result<()> {
+/// Resumes the connections in the network namespace of the calling thread, once its proxy listens. A new thread inherits
+/// that namespace, and does not wait for the machine's rounds, which get longer with each container.
+pub(super) fn resume_in_background() -> io::Result<()> {
+    thread::Builder::new().spawn(|| resume_when_listening().inspect_err(warn))?;
+    Ok(())
+}
+
+pub(super) fn warn(error: &io::Error) {
+    tracing::warn!("cannot resume the first calls of a container, so they wait for a second: {error}");
+}
+
+fn resume_when_listening() -> io::Result<()> {
+    let began = Instant::now();
+    while began.elapsed() < WAIT_MAX {
+        if listening_ports::read()?.contains(&TransparentProxy::PORT) {
+            return resume();
+        }
+        thread::park_timeout(POLL_INTERVAL);
+    }
+    Ok(())
+}
+
+fn resume() -> io::Result<()> {
     let mut waiting = tcp_sockets::read("thread-self");
     waiting.retain(|socket| socket.state == TcpState::SynSent && socket.user != PROXY_USER);
 
