@@ -2,7 +2,7 @@
 
 use weft_testkit::kubernetes::{apply, sh, try_apply, until_prints};
 
-use super::{Diagnosis, SMALL, VALUES, application, curl, service, until_answers, until_available};
+use super::{Diagnosis, SMALL, VALUES, application, curl, intentions, service, until_answers, until_available};
 
 const OBJECTS: &str = include_str!("traffic.yaml");
 const STATUS: &str = "-o /dev/null -w '%{http_code}'";
@@ -33,9 +33,14 @@ async fn splits_policies_and_ingresses_decide_about_real_calls() {
     until_available("shop").await;
 
     check_services().await;
-    let allowed = sh("kubectl -n shop get pod -l app=own -o 'jsonpath={.items[0].status.podIP}'").await;
-    check_gateway(allowed.trim()).await;
-    check_ingresses(allowed.trim()).await;
+    let allowed = pod_address("app=own").await;
+    check_gateway(&allowed).await;
+    check_ingresses(&allowed).await;
+}
+
+/// Address lists are tried at the addresses of pods, because the test cluster masquerades all calls to Services.
+async fn pod_address(label: &str) -> String {
+    sh(&format!("kubectl get pod -A -l {label} -o 'jsonpath={{.items[0].status.podIP}}'")).await.trim().to_owned()
 }
 
 async fn check_services() {
@@ -69,7 +74,8 @@ async fn check_gateway(allowed: &str) {
     let refusal = try_apply("shop", &policy("10.0.0.5/8")).await.unwrap_err();
     assert!(refusal.contains("has host bits"), "{refusal}");
 
-    let call = |from| curl("shop", from, &format!("{STATUS} edge/tea"));
+    let edge = pod_address("gateway.networking.k8s.io/gateway-name=edge").await;
+    let call = |from| curl("shop", from, &format!("{STATUS} {edge}/tea"));
     until_answers(&call("envoy"), "418").await;
     apply("shop", &policy(allowed)).await;
     until_answers(&call("envoy"), "403").await;
@@ -88,7 +94,8 @@ async fn check_ingresses(allowed: &str) {
     let annotate = "kubectl -n shop annotate ingress rewritten nginx.ingress.kubernetes.io";
     sh(&format!("{annotate}/whitelist-source-range={allowed}")).await;
     until_answers(&call(&format!("{STATUS} -H 'x-forwarded-for: {allowed}' https://shop.test/v2/")), "403").await;
-    let of_allowed = curl("shop", "own", &format!("{STATUS} -H 'host: shop.test' weft-ingress.weft/v2/"));
+    let gateway = pod_address("gateway.networking.k8s.io/gateway-name=weft-ingress").await;
+    let of_allowed = curl("shop", "own", &format!("{STATUS} -H 'host: shop.test' {gateway}/v2/"));
     until_answers(&of_allowed, "200").await;
 
     sh(&format!("{annotate}/auth-type=basic")).await;
@@ -96,4 +103,9 @@ async fn check_ingresses(allowed: &str) {
     until_answers(&call("https://shop.test/"), "v1").await;
     until_prints("kubectl -n shop events --for ingress/rewritten", "auth-type is not supported").await;
     until_prints("weft k8s check || true", "shop/foreign: the annotation").await;
+
+    sh("kubectl annotate namespace shop weft.internal/default-policy=deny").await;
+    until_answers(&call(&format!("{STATUS} https://shop.test/")), "403").await;
+    apply("shop", &intentions("api", &[("default/weft-ingress", "allow")])).await;
+    until_answers(&call("https://shop.test/"), "v1").await;
 }
