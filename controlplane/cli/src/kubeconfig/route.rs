@@ -92,7 +92,7 @@ impl Route {
             forwarding: Forwarding {
                 port: port.unwrap_or_default(),
                 // A write that was meant for a stopped local agent must not change whichever cluster is current.
-                allows_writes: context.is_some() || is_in(&["machine token", "ui"]),
+                allows_writes: context.is_some() || is_in(&["machine token", "snapshot save", "ui"]),
                 translates_names: is_in(OBSERVERS) || is_in(REPORTS),
             },
             services: services.flatten().cloned().collect(),
@@ -125,7 +125,9 @@ mod tests {
         for (line, wanted) in [
             ("weft stat", "Observer reads current"),
             ("weft lint", "Widest reads current"),
-            ("weft machine token", "Widest writes current"),
+            ("weft machine token --for vm-1", "Widest writes current"),
+            ("weft snapshot save a", "Widest writes current"),
+            ("weft snapshot restore a", "Widest reads current"),
             ("weft kv delete a", "Widest reads current"),
             ("weft kv delete a --context prod", "Widest writes prod"),
             ("weft kv delete a --context prod --token t", "refused"),

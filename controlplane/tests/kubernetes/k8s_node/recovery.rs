@@ -88,6 +88,11 @@ async fn the_mesh_heals_without_the_restart_of_a_pod() {
     }
     sh("kubectl -n shop delete pod stolen; weft k8s check --wait 1m").await;
     commands_have_the_rights_of_their_user().await;
+
+    // A Deployment without pods is no fault of the mesh.
+    sh("kubectl -n nodes scale deployment db --replicas 0; kubectl -n nodes wait --for delete pod -l app=db
+        weft k8s check --wait 20s")
+    .await;
 }
 
 async fn start() {
@@ -243,7 +248,7 @@ async fn commands_have_the_rights_of_their_user() {
     for (command, wanted) in [
         ("verify -n shop svc/api", "0 failed, 0 not known"),
         ("verify -n nodes deploy/db", "0 failed, 0 not known"),
-        ("machine token", "exit 0"),
+        ("machine token --for vm-1", "exit 0"),
         ("intention suggest", "exit 0"),
         ("kv put a b", "add --context test"),
         ("kv put a b --context view", "cannot update resource"),
