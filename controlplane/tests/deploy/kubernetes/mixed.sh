@@ -118,3 +118,6 @@ kill $billing
 on_machine retire
 holds pod "without the machine's instance"
 weft k8s check
+
+kill -KILL "$(<$disk/weft.pid)"
+until_ok prints 'warn +no machine has lost the servers' weft k8s check --no-probes

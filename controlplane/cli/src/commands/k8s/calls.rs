@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use serde::Deserialize;
 use tokio::time::sleep;
 use weft_client::env::Env;
 use weft_client::failure::Failure;
@@ -44,6 +45,7 @@ pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, dept
 
     let mut lines = vec![line(CONNECTED, disconnected(&mesh, &client).await)];
     if depth >= Depth::Lint {
+        lines.push(line("no machine has lost the servers", lost_agents(&client).await));
         lines.push(line("lint finds no mistake", mistakes(&client).await));
     }
     // Probes would only repeat that a proxy is not connected, for each of its calls.
@@ -86,6 +88,23 @@ async fn disconnected(mesh: &Mesh<'_>, client: &Client) -> Result<Option<Finding
     let remedy =
         "see \"weft proxies --all\" and the proxy's log; if its token is revoked or not found, replace the pod";
     Ok(finding(details, Vec::new(), remedy))
+}
+
+/// Warns of each agent whose heartbeats are missing, because its services get no calls.
+async fn lost_agents(client: &Client) -> Result<Option<Finding>, Failure> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct FailedCheck {
+        node: String,
+        output: String,
+    }
+
+    let request = client.get("/v1/health/state/critical").param("filter", "CheckID == serfHealth");
+    let failed: Vec<FailedCheck> = request.read().await.map_err(Failure::new)?;
+    let warnings = failed.iter().map(|check| format!("{}: {}", check.node, check.output)).collect();
+    let remedy = "read the agent's log; if it knows only previous server pods, set server.joinAddress, and add that \
+                  address to its retry_join";
+    Ok(finding(Vec::new(), warnings, remedy))
 }
 
 async fn mistakes(client: &Client) -> Result<Option<Finding>, Failure> {
