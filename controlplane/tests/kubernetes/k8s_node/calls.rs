@@ -39,10 +39,14 @@ async fn pods_and_a_machine_form_one_mesh() {
     labelled_pods_are_gateways().await;
     a_job_ends_and_leaves_nothing().await;
     until_prints(
-        r#"lines=$(weft k8s check); [[ $lines != *warn* ]] && echo all is well || echo "$lines""#,
+        r#"lines=$(weft k8s check --no-probes); [[ $lines != *warn* ]] && echo all is well || echo "$lines""#,
         "all is well",
     )
     .await;
+
+    // No probe reaches the application behind a terminating gateway.
+    let lines = sh("weft k8s check --wait 30s").await;
+    assert!(lines.contains("? reachable  web → legacy: an instance of legacy has no sidecar"), "{lines}");
 }
 
 async fn intentions_decide() {

@@ -109,7 +109,10 @@ pub(super) fn add(
 pub(super) fn add_to_gateway(plan: &mut Plan, view: &StateView<'_>, gateway: &Gateway<'_>) {
     let Some(proxy) = gateway.service.proxy.as_deref().filter(|proxy| !proxy.expose.paths.is_empty()) else { return };
     if gateway.form != ListenerForm::BuiltInProxy {
-        plan.notice(&gateway.about, "Expose.Paths has no effect if Envoy runs the gateway");
+        // Lint plans for Envoy, but the Kubernetes controller gives paths only to pods with the built-in proxy.
+        if !gateway.service.meta.contains_key("pod-uid") {
+            plan.notice(&gateway.about, "Expose.Paths has no effect if Envoy runs the gateway");
+        }
     } else if let Some(address) = gateway.addresses.first() {
         let paths = proxy.expose.paths.iter().map(|path| (path.clone(), None)).collect();
         add_paths(plan, view, paths, proxy, address.ip, gateway.form);
