@@ -253,7 +253,7 @@ async fn commands_have_the_rights_of_their_user() {
         ("kv put a b", "add --context test"),
         ("kv put a b --context view", "cannot update resource"),
         ("acl token list --context view", "Permission denied"),
-        ("explain pod/envoy svc/api --context view", "exit 0"),
+        ("explain pod/envoy svc/api --context view", "allowed by intention shop/envoy => shop/api"),
         ("lint --allow-warnings --context view", "exit 0"),
     ] {
         until_prints(&with_code(&format!("weft {command}")), wanted).await;
