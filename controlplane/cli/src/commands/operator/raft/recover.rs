@@ -9,7 +9,7 @@ use weft_raft::Server;
 
 use crate::output;
 
-/// Recover a cluster that has lost its quorum, or whose servers all have new addresses
+/// Recover a cluster that has lost its quorum
 ///
 /// This command replaces the members in the data directory of a stopped server. Choose the server with the longest
 /// log: the cluster continues with its data. The other members receive the change when they run. Servers that are
