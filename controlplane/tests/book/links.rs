@@ -1,5 +1,5 @@
-//! Checks the relative links of the Markdown files in the root of the clone and in `docs/`, with their anchors, and the
-//! structure of the manual.
+//! Checks the relative links of the Markdown files in the root of the clone, in `docs/` and beside the code, with their
+//! anchors, and the structure of the manual.
 
 use std::path::{Path, PathBuf};
 
@@ -8,15 +8,10 @@ fn relative_links_name_existing_files_and_headings() {
     let clone = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap();
     let mut broken = Vec::new();
     let docs = [".", "docs", "docs/book", "docs/book/reference", "docs/decisions", "docs/development"];
-    let code = [
-        "api",
-        "jepsen",
-        "proxy-lite",
-        "controlplane/mesh/xds",
-        "controlplane/tests/bench",
-        "controlplane/tests/deploy/clients",
-    ];
-    for page in docs.iter().chain(&code).flat_map(|folder| pages(&clone.join(folder))) {
+    let of_docs = docs.iter().flat_map(|folder| pages(&clone.join(folder)));
+    let of_code =
+        ["api", "controlplane", "jepsen", "proxy-lite"].iter().flat_map(|folder| readmes(&clone.join(folder)));
+    for page in of_docs.chain(of_code) {
         let text = prose(&page);
         let targets = text.split("](").skip(1).filter_map(|rest| Some(rest.split_once(')')?.0));
         for target in targets.filter(|target| !target.contains("://")) {
@@ -52,6 +47,20 @@ fn first_steps_tasks_and_concepts_have_at_most_40000_words() {
 pub(crate) fn pages(folder: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|file| file.extension().is_some_and(|extension| extension == "md")).collect()
+}
+
+/// The README files in a folder and below it.
+fn readmes(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let name = entry.file_name();
+        if name == "README.md" {
+            found.push(entry.path());
+        } else if entry.file_type().unwrap().is_dir() && name != "target" && name != "node_modules" {
+            found.extend(readmes(&entry.path()));
+        }
+    }
+    found
 }
 
 /// Returns the text of a page without its fenced code blocks.
