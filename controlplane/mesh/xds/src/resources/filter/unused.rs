@@ -4,17 +4,14 @@
 //! table instead. They only ever turn a filter off: a table without them is slower, but enforces the same rules.
 
 use weft_mesh::plan::UnusedFilters;
-use weft_model::config_entry::Protocol;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::envoy::route::{FilterConfig, HeaderMatcher, Route, VirtualHost};
 use weft_proto::{Any, any};
 
-use super::{
-    ext_authz, fault, grpc_http1_bridge, grpc_stats, jwt_authn, local_ratelimit, ratelimit, rbac, rule, websocket,
-};
+use super::{ext_authz, fault, jwt_authn, local_ratelimit, ratelimit, rbac, rule, websocket};
 
 /// Turns off the unused filters of a public listener, whose virtual host already has its routes and intentions.
-pub(in crate::resources) fn skip_inbound(host: &mut VirtualHost, unused: UnusedFilters, protocol: Protocol) {
+pub(in crate::resources) fn skip_inbound(host: &mut VirtualHost, unused: UnusedFilters) {
     let names_rules = host.typed_per_filter_config.contains_key(rule::NAME);
     let filters = [
         (jwt_authn::NAME, unused.tokens),
@@ -29,25 +26,16 @@ pub(in crate::resources) fn skip_inbound(host: &mut VirtualHost, unused: UnusedF
             host.typed_per_filter_config.extend([disabled(name)]);
         }
     }
-    skip_grpc(host, protocol);
 
     let ordinary: Vec<Route> = host.routes.iter().cloned().map(without_upgrades).collect();
     host.routes.splice(..0, ordinary);
 }
 
 /// Turns off the unused filters of an upstream's listener, whose virtual host already has its routes.
-pub(in crate::resources) fn skip_outbound(host: &mut VirtualHost, protocol: Protocol) {
+pub(in crate::resources) fn skip_outbound(host: &mut VirtualHost) {
     let has_faults = host.routes.iter().any(|route| route.typed_per_filter_config.contains_key(fault::NAME));
     if !has_faults {
         host.typed_per_filter_config.extend([disabled(fault::NAME)]);
-    }
-    skip_grpc(host, protocol);
-}
-
-/// An application that speaks HTTP/1.1 cannot serve gRPC.
-fn skip_grpc(host: &mut VirtualHost, protocol: Protocol) {
-    if protocol == Protocol::Http {
-        host.typed_per_filter_config.extend([grpc_http1_bridge::NAME, grpc_stats::NAME].map(disabled));
     }
 }
 

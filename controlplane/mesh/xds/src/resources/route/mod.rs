@@ -41,7 +41,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, authorization: &Authorizati
         host.request_headers_to_remove.push("x-forwarded-client-cert".to_owned());
     }
     if let Some(filters) = inbound.unused_filters {
-        unused::skip_inbound(&mut host, filters, inbound.protocol);
+        unused::skip_inbound(&mut host, filters);
     }
 
     Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })
@@ -107,7 +107,7 @@ pub(super) fn to_instance(to: &InstanceRequests, cluster: String) -> Resource {
 
     let mut host = host(to.target.service.as_str(), vec![route]);
     if to.skips_unused_filters {
-        unused::skip_outbound(&mut host, to.protocol);
+        unused::skip_outbound(&mut host);
     }
     Resource::of(&RouteConfiguration { name: to.routes.clone(), virtual_hosts: vec![host], ..Default::default() })
 }
@@ -130,7 +130,7 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
 
     let mut host = host(&table.name, routes);
     if table.skips_unused_filters {
-        unused::skip_outbound(&mut host, table.protocol);
+        unused::skip_outbound(&mut host);
     }
     RouteConfiguration { name: table.name.clone(), virtual_hosts: vec![host], ..Default::default() }
 }
