@@ -32,8 +32,7 @@ const BY_UNREAD: &str = " by responses that it has not read";
 
 /// Counts a request, and returns the limit for which it must be refused.
 pub(crate) fn exceeded(host: &Host, route: &Route, token: &Secret, request: &Request) -> Option<Excess> {
-    // Load balancers must not take a busy server for a failed one.
-    if !host.admission.rates.is_on() || route.path.starts_with("/v1/status/") {
+    if !is_limited(host, route.path) {
         return None;
     }
 
@@ -82,12 +81,12 @@ pub(crate) struct AnswerLimit(Option<(Arc<AnswerBudget>, Arc<ApiMetrics>)>);
 
 impl AnswerLimit {
     pub(crate) fn of(call: &ApiCall) -> Self {
-        Self::new(&call.host, &call.token, call.caller)
+        Self::new(&call.host, call.path, &call.token, call.caller)
     }
 
-    pub(crate) fn new(host: &Host, token: &Secret, address: Option<IpAddr>) -> Self {
+    pub(crate) fn new(host: &Host, path: &str, token: &Secret, address: Option<IpAddr>) -> Self {
         let rates = &host.admission.rates;
-        let budget = if rates.is_on() { rates.answers(client(host, token, address)) } else { None };
+        let budget = if is_limited(host, path) { rates.answers(client(host, token, address)) } else { None };
         Self(budget.map(|budget| (budget, Arc::clone(&host.metrics))))
     }
 
@@ -165,6 +164,11 @@ impl AnswerLimit {
         let unread = budget.spend(answer.rendered_len(), Instant::now());
         answer.counted_as(unread)
     }
+}
+
+/// `/v1/status/` is exempt, because load balancers must not take a busy server for a failed one.
+fn is_limited(host: &Host, path: &str) -> bool {
+    host.admission.rates.is_on() && !path.starts_with("/v1/status/")
 }
 
 fn refuse(budget: &AnswerBudget, metrics: &ApiMetrics, cause: &str) -> Answer {

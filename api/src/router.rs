@@ -228,7 +228,8 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     }
 
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
-        let limit = AnswerLimit::new(&host, &sender.token, request.extensions().get::<Caller>().map(|caller| caller.0));
+        let address = request.extensions().get::<Caller>().map(|caller| caller.0);
+        let limit = AnswerLimit::new(&host, route.path, &sender.token, address);
         let response = limit.relay(datacenter::forward(&host, &datacenter, request, layout).await, route.verb);
         timer.record(begun.elapsed());
         return end_span(response);

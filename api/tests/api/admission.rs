@@ -40,6 +40,7 @@ async fn large_responses_use_up_the_reads_of_their_client() {
         let second = agent.get("/v1/kv/?recurse").await;
         assert_eq!(second.status, status);
         assert_eq!(second.header("x-consul-index").is_empty(), status == 429);
+        assert_eq!(agent.get("/v1/status/leader").await.status, 200);
         agent.done("/v1/kv/written", json!(1)).await;
 
         let tree = json!({"KV": {"Verb": "get-tree", "Key": "written"}});
