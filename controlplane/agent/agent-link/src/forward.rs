@@ -18,6 +18,7 @@ use weft_host::forwarded::{Forward, Origin, Undelivered};
 
 use crate::connection::{RequestError, SendError, Servers};
 use crate::message::{NODE, TOKEN};
+use crate::relayed::Recipient;
 
 /// How long a forwarded request waits for a server to be found: Consul's `rpc_hold_timeout`.
 const HOLD_MAX: Duration = Duration::from_secs(7);
@@ -93,6 +94,7 @@ impl Forwarder {
     /// Sends a request to a server, and retries on another connection if that cannot repeat a write.
     async fn forward(&self, request: Request<Body>) -> Result<Response<Body>, String> {
         let (mut head, body) = request.into_parts();
+        let recipient = Recipient::of(&head);
         self.adapt(&mut head)?;
 
         let is_safe = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
@@ -130,7 +132,7 @@ impl Forwarder {
             };
 
             match connection.send(Request::from_parts(head.clone(), body)).await {
-                Ok(response) => return Ok(answer(response).map(|body| self.servers.relayed().relay(body))),
+                Ok(response) => return Ok(answer(response).map(|body| self.servers.relayed().relay(recipient, body))),
                 Err(SendError::NotSent(request)) => {
                     self.servers.retire(&connection);
                     stream = buffered.is_none().then(|| request.into_body());
