@@ -20,7 +20,7 @@ use crate::counted_body;
 use crate::error::{ApiError, shortened};
 
 pub(crate) const INDEX: HeaderName = HeaderName::from_static("x-consul-index");
-const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
+pub(crate) const KNOWN_LEADER: HeaderName = HeaderName::from_static("x-consul-knownleader");
 const LAST_CONTACT: HeaderName = HeaderName::from_static("x-consul-lastcontact");
 const CACHE: HeaderName = HeaderName::from_static("x-cache");
 pub(crate) const ERROR: HeaderName = HeaderName::from_static(ErrorCode::HEADER);

@@ -17,7 +17,7 @@ use weft_host::metrics::ApiMetrics;
 use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
-use crate::answer::{Answer, Layout};
+use crate::answer::{Answer, KNOWN_LEADER, Layout};
 use crate::call::ApiCall;
 use crate::error::ApiError;
 use crate::route::{Access, Options, Route, Verb};
@@ -123,11 +123,13 @@ impl AnswerLimit {
         if answer.is_later() { self.render(Box::pin(answer.completed()).await, layout) } else { answer }
     }
 
-    /// Counts the response of another datacenter. Only that of a GET can be refused, because a write has happened.
-    pub(crate) fn relay(&self, mut response: Response, verb: Verb) -> Response {
+    /// Counts the response of another datacenter. Only that of a read can be refused, because a write has happened.
+    pub(crate) fn relay(&self, mut response: Response, route: &Route) -> Response {
         let Some((budget, metrics)) = &self.0 else { return response };
         let refusal = |cause: &str| refuse(budget, metrics, cause).into_response(Layout::Compact);
-        let is_read = verb == Verb::Get;
+        // The request's body was passed on unparsed, but only a transaction that reads is answered with this header.
+        let is_read_txn = route.path == "/v1/txn" && response.headers().contains_key(KNOWN_LEADER);
+        let is_read = route.verb == Verb::Get || is_read_txn;
         if is_read && budget.is_spent(Instant::now()) {
             return refusal(BY_SIZE);
         }

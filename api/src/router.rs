@@ -230,7 +230,7 @@ async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Res
     if let Some(datacenter) = datacenter::elsewhere(&host, route, &query, request.extensions()) {
         let address = request.extensions().get::<Caller>().map(|caller| caller.0);
         let limit = AnswerLimit::new(&host, route.path, &sender.token, address);
-        let response = limit.relay(datacenter::forward(&host, &datacenter, request, layout).await, route.verb);
+        let response = limit.relay(datacenter::forward(&host, &datacenter, request, layout).await, route);
         timer.record(begun.elapsed());
         return end_span(response);
     }
@@ -376,7 +376,7 @@ async fn run(
             Some(write) => write.forward(&primary, head, body).await,
             None => datacenter::forward_to_primary(&host, &primary, head, body).await,
         }?;
-        return Ok(Answer::forwarded(limit.relay(answer.into_response(layout), route.verb)));
+        return Ok(Answer::forwarded(limit.relay(answer.into_response(layout), route)));
     }
 
     // With ACLs, a response is withheld if no permission was checked for it.

@@ -97,6 +97,11 @@ async fn unread_responses_hold_up_no_other_client() {
     assert_eq!(send(&agent, ROOT, "GET /v1/snapshot", &Value::Null).await.status, 429);
     assert_eq!(send(&agent, ROOT, "GET /v1/kv/a?dc=dc2", &Value::Null).await.status, 200);
 
+    let read = json!({"KV": {"Verb": "get", "Key": "large"}});
+    let write = json!({"KV": {"Verb": "delete", "Key": "a"}});
+    assert_eq!(send(&agent, ROOT, "PUT /v1/txn?dc=dc2", &json!([read])).await.status, 429);
+    assert_eq!(send(&agent, ROOT, "PUT /v1/txn?dc=dc2", &json!([read, write])).await.status, 200);
+
     drop(unread);
     until_answer(&agent, "GET /v1/snapshot", |reply| reply.status == 200).await;
 }
