@@ -11,7 +11,7 @@ use weft_host::audit::{Actor, Audit, AuditResult, Record, shortened_id, shown_ac
 use weft_host::forwarded::{Caller, Origin};
 
 use crate::access;
-use crate::author::Sender;
+use crate::author::{self, Sender};
 use crate::error::ApiError;
 use crate::query::{Plus, Query, unescape};
 use crate::route::Route;
@@ -61,11 +61,19 @@ pub(crate) fn finish(trail: &Trail, route: &Route, response: &Response) {
     trail.finish(status, error.map_or("", |error| error.kind.name()));
 }
 
+/// Records a request that was refused because its query cannot be parsed.
+pub(crate) fn record_invalid_query(host: &Arc<Host>, route: &Route, request: &Request, response: &Response) {
+    let query = Query::parse_lossy(request.uri().query().unwrap_or_default());
+    let headers = request.headers();
+    let sender = Sender { token: access::of_request(&query, headers), note: author::note(route, &query, headers) };
+    finish(&begin(host, route, &query, &sender, request), route, response);
+}
+
 /// Records a request that `http_config` has refused. Without a route, only the beginning of its path is known to be safe.
 pub(crate) fn record_blocked(host: &Host, request: &Request, reason: &str) {
     let Some(log) = host.access.audit_log() else { return };
 
-    let query = Query::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
+    let query = Query::parse_lossy(request.uri().query().unwrap_or_default());
     let mut actor = actor(request);
     actor.identify(&*host.access, &access::of_request(&query, request.headers()), &host.store.current());
 

@@ -19,6 +19,11 @@ impl Query {
         pairs.collect::<Result<_, _>>().map(Self)
     }
 
+    /// Parses a query without the pairs that have an invalid escape.
+    pub(crate) fn parse_lossy(raw: &str) -> Self {
+        Self(raw.split('&').filter_map(|pair| Self::parse(pair).ok()).flat_map(|query| query.0).collect())
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

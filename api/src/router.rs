@@ -189,7 +189,13 @@ impl Paths {
 async fn handle(host: Arc<Host>, pattern: &Pattern, mut request: Request) -> Response {
     let query = match Query::parse(request.uri().query().unwrap_or_default()) {
         Ok(query) => query,
-        Err(refusal) => return refusal.into(),
+        Err(refusal) => {
+            let response: Response = refusal.into();
+            if let Some(endpoint) = pattern.endpoint_of(&request) {
+                audit::record_invalid_query(&host, endpoint.route, &request, &response);
+            }
+            return response;
+        }
     };
     let layout = if host.agent.dev_mode || query.has("pretty") { Layout::Pretty } else { Layout::Compact };
 

@@ -126,6 +126,7 @@ async fn records_name_objects_and_results_and_no_secret() {
     let query = query["ID"].as_str().unwrap();
     for (verb, path, body) in [
         ("PUT", "/v1/kv/app/a?cas=9".to_owned(), "hunter2"),
+        ("PUT", "/v1/kv/app/b?x=%zz".to_owned(), ""),
         ("DELETE", "/v1/kv/app/?recurse".to_owned(), ""),
         ("GET", "/v1/kv/unrecorded?raw".to_owned(), ""),
         ("PUT", "/v1/txn?note=unrecorded".to_owned(), r#"[{"KV": {"Verb": "get-tree", "Key": "a"}}]"#),
@@ -154,6 +155,7 @@ async fn records_name_objects_and_results_and_no_secret() {
                 "changes": [{"action": "create", "name": ACCESSOR, "detail": "policy global-management"}]}),
             json!({"accessor": ACCESSOR, "verb": "PUT", "object": "/v1/kv/app/a?cas=9", "result": "unchanged"}),
             json!({"accessor": ACCESSOR, "changes": [{"action": "delete-tree", "name": "app/"}]}),
+            json!({"accessor": ACCESSOR, "object": "/v1/kv/app/b", "result": "failed", "status": 400}),
             json!({"object": "/v1/acl/token", "result": "failed", "status": 400}),
             json!({"kind": "secret", "changes": [{"action": "reveal", "name": ACCESSOR}]}),
             json!({"kind": "secret", "changes": [{"action": "reveal", "type": "query"}]}),
