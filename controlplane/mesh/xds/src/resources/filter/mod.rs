@@ -96,9 +96,9 @@ type Configure = fn(&Listener<'_>) -> Option<FilterSettings>;
 /// depends, so that no other filter and no extension of the user processes a denied request.
 const BEFORE_EXTENSIONS: [(&str, Configure); 7] = [
     (jwt_authn::NAME, jwt_authn::config),
-    // Route tables can give these two rules that only report: the name of the rule that decides, and what new rules would
-    // refuse.
+    // Route tables can give this one rules that only report the name of the rule that decides.
     (rule::NAME, rule::config),
+    // Unused. It stays so that released listeners do not change.
     (rbac::TRIAL, rbac::trial),
     (rbac::HTTP, rbac::http),
     (local_ratelimit::NAME, local_ratelimit::config),

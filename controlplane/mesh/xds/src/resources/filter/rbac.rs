@@ -59,7 +59,7 @@ pub(in crate::resources) fn nobody() -> Any {
 
 pub(super) const TRIAL: &str = "weft.trial";
 
-/// A filter without rules. Routes can have rules for it that only report.
+/// A filter without rules. No route gives it any: it stays only so that released listeners do not change.
 pub(super) fn trial(listener: &Listener<'_>) -> Option<FilterSettings> {
     matches!(listener, Listener::Inbound(spec) if spec.form.is_uniform())
         .then(|| FilterSettings::Fixed(any(&http::rbac::Rbac::default())))
