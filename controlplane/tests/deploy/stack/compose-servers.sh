@@ -72,7 +72,7 @@ compose server up -d --force-recreate --scale api=2
 admin 'weft snapshot restore backup.snap' >/dev/null
 until_ok prints '^api ' call server worker shop_api_2:8000
 fails call server intruder cache
-admin 'weft transparent enable || true; weft intention create worker team/cache' >/dev/null
+admin 'weft transparent enable; weft intention create worker team/cache' >/dev/null
 until_ok prints '^cache ' call server worker cache
 until_ok works
 until_ok admin "$(page verify)"

@@ -19,6 +19,7 @@ use crate::output;
 
 const PODMAN_UNIT: &str = "podman.socket";
 const MOVE_TIMEOUT: Duration = Duration::from_secs(45);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the token of a service takes to arrive after `weft machine grant`.
 pub(super) const GRANT_TIMEOUT: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -151,6 +152,26 @@ impl Move {
             sleep(POLL_INTERVAL).await;
         }
     }
+}
+
+/// Waits until the unit has no problem with a container, and all of their proxies listen. After a restart, it is ready before
+/// the engines have answered, and a container that has lacked a token is still joining. The status explains what remains.
+pub(super) async fn wait_until_settled() -> Result<(), Failure> {
+    let is_settled = |instance: &Instance| match instance.phase {
+        Phase::Stopped | Phase::MovingOut => true,
+        Phase::Held | Phase::MovingIn => false,
+        Phase::Protected => instance.is_proxy_listening,
+    };
+
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    while Instant::now() < deadline {
+        let inventory = State::read(Path::new(STATE_DIR))?.unwrap_or_default().containers;
+        if inventory.problems.is_empty() && inventory.instances.values().all(is_settled) {
+            break;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
 }
 
 /// The first engine that has such containers, preferring running ones.

@@ -74,6 +74,7 @@ impl Enable {
             .context("this needs weft's Debian package; without it, use `weft transparent run`")?;
 
         let after = if self.plan { plan::take_over(self, env).await? } else { self.move_in(env).await? };
+        containers::wait_until_settled().await?;
         print_result(&after)
     }
 
