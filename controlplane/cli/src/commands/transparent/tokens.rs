@@ -69,6 +69,8 @@ pub(super) async fn provide(client: &Client, settings: &Settings, sidecars: &[Si
         let secret = create(client, &service).await?.secret_id;
         let secret = secret.ok_or_else(|| Failure::new("the agent has not returned the secret of the new token"))?;
         save(&file, &secret, proxy_group).context(file.display())?;
+        // The name may come from a Compose file that the operator has not read.
+        eprintln!("Note: created a token with the identity of the service {service}");
     }
 
     // A proxy reads its token only when it starts.
