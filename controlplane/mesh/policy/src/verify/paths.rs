@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use weft_mesh::bridges::Bridges;
-use weft_mesh::call::{CallView, Caller};
+use weft_mesh::call::{CallView, Caller, Ruling};
 use weft_mesh::endpoints::{self, Endpoints};
 use weft_mesh::mesh_gateways::{self, GatewayMode, described};
 use weft_mesh::plan::{self, Cluster, ClusterId, ListenerForm, PeerService};
@@ -144,7 +144,7 @@ impl<'a> Planner<'a> {
     #[must_use]
     pub fn arriving(&self, from: &ServiceName, target: &Target, mode: GatewayMode) -> Vec<Path> {
         let Some(expected) = self.expected(target, None) else { return Vec::new() };
-        let nexts = self.endpoints(target, GatewayMode::None, None);
+        let nexts = self.endpoints(from, target, GatewayMode::None, None);
         let path = |caller: &ProxyId, next: &Next| Path {
             caller: caller.clone(),
             from: from.clone(),
@@ -190,6 +190,16 @@ impl<'a> Planner<'a> {
         target.is_guarded() && ruling.action == Some(Action::Deny)
     }
 
+    /// Whether an intention asks for an allowed call. If calls are allowed by default, it has to name both services.
+    fn is_intended(&self, from: &ServiceName, target: &Target) -> bool {
+        if self.calls.default_policy() != DefaultPolicy::Allow {
+            return true;
+        }
+
+        let ruling = self.calls.guard(&target.service).ruling(&Caller::own(from), &[target.port.as_str()]);
+        target.is_guarded() && names_both(&ruling, from, &target.service)
+    }
+
     fn form(&self, proxy: &ProxyId) -> ListenerForm {
         let is_built_in = self.proxies.get(proxy).is_some_and(|row| row.program.as_deref() == Some("weft"));
         if is_built_in { ListenerForm::BuiltInProxy } else { ListenerForm::LATEST }
@@ -222,7 +232,7 @@ impl<'a> Planner<'a> {
         for ((from, target, mode, peer, bridges), callers) in edges {
             let Some(expected) = self.expected(&target, peer) else { continue };
             let callers = Vec::from_iter(callers);
-            let nexts = self.endpoints(&target, mode, bridges.as_deref());
+            let nexts = self.endpoints(&from, &target, mode, bridges.as_deref());
             for (caller, next) in pairs(callers.len(), nexts.len()) {
                 let (caller, entrance) = callers[caller].clone();
                 paths.push(Path {
@@ -258,7 +268,7 @@ impl<'a> Planner<'a> {
                 |other: &Target| other.service == target.service && other.datacenter != target.datacenter;
             let mut others = plan.parts.iter().filter_map(Part::cluster).filter(|other| is_elsewhere(&other.id.target));
             let is_remote = target.datacenter != self.mesh.scope().datacenter;
-            if self.calls.default_policy() == DefaultPolicy::Allow
+            if !self.is_intended(&plan.service, target)
                 || !target.port.is_empty()
                 || (is_remote && others.any(|other| has_endpoints(&other.id)))
             {
@@ -325,7 +335,13 @@ impl<'a> Planner<'a> {
         }))
     }
 
-    fn endpoints(&self, target: &Target, mode: GatewayMode, bridges: Option<&Bridges>) -> Vec<Next> {
+    fn endpoints(
+        &self,
+        from: &ServiceName,
+        target: &Target,
+        mode: GatewayMode,
+        bridges: Option<&Bridges>,
+    ) -> Vec<Next> {
         let endpoints = self.mesh.endpoints_through(self.view, target, mode);
         if endpoints.value.seen_from(bridges).is_empty() {
             let problem = self.separation(target, bridges).unwrap_or_else(|| self.without_endpoints(target, mode));
@@ -335,7 +351,7 @@ impl<'a> Planner<'a> {
             let instances = endpoints::instances(self.view, None, target);
             let is_any_healthy = instances.iter().any(|(_, weight)| weight.is_some());
             let called = instances.iter().filter(|(_, weight)| weight.is_some() || !is_any_healthy);
-            return called.filter_map(|(instance, _)| self.sidecar(instance, target, bridges)).collect();
+            return called.filter_map(|(instance, _)| self.sidecar(from, instance, target, bridges)).collect();
         };
 
         if mode != GatewayMode::Local {
@@ -368,7 +384,13 @@ impl<'a> Planner<'a> {
     }
 
     /// `None` for an instance that this caller is not meant to reach.
-    fn sidecar(&self, registered: &weft_state::Instance, target: &Target, bridges: Option<&Bridges>) -> Option<Next> {
+    fn sidecar(
+        &self,
+        from: &ServiceName,
+        registered: &weft_state::Instance,
+        target: &Target,
+        bridges: Option<&Bridges>,
+    ) -> Option<Next> {
         let service = &registered.service.value;
         let proxy = ProxyId { node: registered.node.value.name.clone(), id: service.id.clone() };
         let listener = service.port_named(&target.port);
@@ -381,7 +403,7 @@ impl<'a> Planner<'a> {
             if called.is_none() {
                 // An engine may keep its networks apart even at published ports. Only an intention says that it should not.
                 let is_on_same_machine = bridges.is_some_and(|bridges| bridges.node == proxy.node);
-                if is_internal || (is_on_same_machine && self.calls.default_policy() == DefaultPolicy::Allow) {
+                if is_internal || (is_on_same_machine && !self.is_intended(from, target)) {
                     return None;
                 }
 
@@ -434,6 +456,10 @@ pub(super) fn has_no_port(sidecar: &Service) -> bool {
     sidecar.is_outbound_only() || proxy.has_no_application_port()
 }
 
+fn names_both(ruling: &Ruling, from: &ServiceName, to: &ServiceName) -> bool {
+    ruling.intention.as_ref().is_some_and(|(source, destination)| source == from && destination == to)
+}
+
 fn authorities(endpoints: &Endpoints) -> Vec<String> {
     let addresses = endpoints.list.iter().map(|endpoint| SocketAddr::new(endpoint.ip, endpoint.port).to_string());
     addresses.chain(endpoints.names.iter().map(|named| format!("{}:{}", named.host, named.port))).collect()
@@ -450,6 +476,17 @@ fn pairs(callers: usize, endpoints: usize) -> Vec<(usize, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn neither_a_wildcard_nor_the_default_policy_names_a_call() {
+        let cases =
+            [(Some(("web", "db")), true), (Some(("*", "db")), false), (Some(("web", "*")), false), (None, false)];
+        for (names, expected) in cases {
+            let intention = names.map(|(from, to)| (ServiceName::from(from), ServiceName::from(to)));
+            let ruling = Ruling { action: Some(Action::Allow), intention };
+            assert_eq!(names_both(&ruling, &ServiceName::from("web"), &ServiceName::from("db")), expected, "{ruling}");
+        }
+    }
 
     #[test]
     fn each_caller_and_each_endpoint_is_in_a_pair() {
