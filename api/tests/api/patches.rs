@@ -55,6 +55,18 @@ async fn a_sidecar_has_no_check_of_its_listener_and_gets_no_calls_until_its_serv
     assert_eq!(Vec::from_iter(checks.as_object().unwrap().keys()), ["service:job-sidecar-proxy:2"]);
     assert!(is_outbound_only().await);
 
-    agent.done("/v1/agent/service/patch/job-sidecar-proxy", json!({"Set": [["/Proxy/LocalServicePort", 80]]})).await;
+    let path = "/v1/agent/service/patch/job-sidecar-proxy";
+    for change in [json!(["/Proxy/LocalServicePort", 80]), json!(["/Meta/weft-outbound-only", "false"])] {
+        let refused = agent.put(path, json!({"Set": [change]})).await;
+        assert_eq!(refused.status, 400);
+        assert!(refused.text.contains("Register its service again with a port"), "{}", refused.text);
+    }
+    agent.done(path, json!({"Set": [["/Meta/team", "a"]]})).await;
+    assert!(is_outbound_only().await);
+
+    agent
+        .done("/v1/agent/service/register", json!({"Name": "job", "Port": 80, "Connect": {"SidecarService": {}}}))
+        .await;
+    assert_eq!(read("/v1/agent/checks").await["service:job-sidecar-proxy:1"]["Name"], "Connect Sidecar Listening");
     assert!(!is_outbound_only().await);
 }

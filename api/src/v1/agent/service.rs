@@ -7,7 +7,7 @@ use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Proxy, Service};
 use weft_model::command::Target;
 use weft_model::feature::REGISTRATION_CAS;
-use weft_model::registration::{CheckBody, OUTBOUND_ONLY, ServiceDefinition};
+use weft_model::registration::{CheckBody, ServiceDefinition};
 use weft_model::{Command, ErrorCode, NodeName, ServiceId};
 use weft_policy::patch::Patch;
 use weft_state::StateView;
@@ -166,9 +166,12 @@ async fn register(
         && let Some(new) = registration.services.first_mut()
     {
         new.service.sidecar_of.clone_from(&former.value.sidecar_of);
-        let has_no_port = |service: &Service| service.proxy.as_deref().is_some_and(Proxy::has_no_application_port);
-        if has_no_port(&former.value) && !has_no_port(&new.service) {
-            new.service.meta.remove(OUTBOUND_ONLY);
+        if has_no_listener(&former.value) && !has_no_listener(&new.service) {
+            return Err(ApiError::bad_request(format!(
+                "The service is not changed: {} only makes calls, and a patch cannot add the health check that it needs \
+                 to accept them. Register its service again with a port",
+                former.value.id
+            )));
         }
         if call.host.store.current().level() >= REGISTRATION_CAS {
             new.cas = Some(former.modify_index);
@@ -189,6 +192,11 @@ async fn register(
     }
     call.propose(Command::Register(Box::new(registration))).await?;
     Ok(Answer::empty())
+}
+
+/// Whether this is a sidecar without a public listener, and so without a check of one.
+fn has_no_listener(service: &Service) -> bool {
+    service.is_outbound_only() && service.proxy.as_deref().is_some_and(Proxy::has_no_application_port)
 }
 
 fn refuse_scripts(call: &ApiCall, definition: &ServiceDefinition) -> Result<(), ApiError> {
