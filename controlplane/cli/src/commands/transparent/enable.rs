@@ -97,7 +97,13 @@ impl Enable {
             ));
         }
 
-        let settings = self.write_settings(&sidecars, &mut containers, &client).await?;
+        let settings = match self.write_settings(&sidecars, &mut containers, &client).await {
+            Ok(settings) => settings,
+            Err(failure) => {
+                previous.delete_new_tokens(env).await;
+                return Err(failure);
+            }
+        };
         let mut moved = sidecars.clone();
         moved.retain(|sidecar| !previous.redirected.contains(&sidecar.id));
         let before = Reachability::probe(&client, &settings, &moved).await;
@@ -118,6 +124,7 @@ impl Enable {
             Ok(after) => Ok(after),
             Err(failure) => {
                 previous.restore(&moved, env).await.context(format!("{failure}\nThe move cannot be undone"))?;
+                previous.delete_new_tokens(env).await;
                 Err(Failure::new(format!("{failure}\nThe move is undone.")))
             }
         }
@@ -247,6 +254,7 @@ struct Previous {
     settings: Settings,
     /// The IDs of the sidecars that were already in the mesh. An undo leaves them there.
     redirected: BTreeSet<String>,
+    had_tokens: bool,
 }
 
 impl Previous {
@@ -260,11 +268,26 @@ impl Previous {
             settings_file,
             settings,
             redirected: State::read(Path::new(STATE_DIR))?.unwrap_or_default().redirected,
+            had_tokens: tokens::exist(),
         })
     }
 
+    fn was_outside_mesh(&self) -> bool {
+        self.redirected.is_empty() && self.settings.engines().is_empty()
+    }
+
+    /// A machine that stays in the mesh keeps them, because its unit needs them to deregister the containers that move out.
+    async fn delete_new_tokens(&self, env: &Env) {
+        if self.had_tokens || !self.was_outside_mesh() {
+            return;
+        }
+        if let Err(failure) = tokens::delete(env).await {
+            eprintln!("Warning: the new tokens stay valid until you run `weft transparent disable`: {failure}");
+        }
+    }
+
     async fn restore(&self, moved: &[Sidecar], env: &Env) -> Result<(), Failure> {
-        if self.redirected.is_empty() && self.settings.engines().is_empty() {
+        if self.was_outside_mesh() {
             disable::leave_mesh(env).await?;
         } else {
             let ids = moved.iter().map(|sidecar| sidecar.id.clone()).collect();

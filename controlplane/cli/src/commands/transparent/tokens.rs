@@ -25,6 +25,8 @@ use super::STATE_DIR;
 use super::units::{TRANSPARENT_UNIT, systemctl};
 
 const UNIT_VARIABLES: &str = "/etc/default/weft-proxy";
+/// A file in the state directory. It exists while a proxy may still use a replaced token, even after a failed command.
+const RESTART_MARK: &str = "tokens-replaced";
 pub(super) const OPERATOR_ADVICE: &str =
     "This needs a token with acl:write, such as WEFT_HTTP_TOKEN_FILE=/etc/weft.d/management.token";
 
@@ -58,13 +60,15 @@ pub(super) async fn provide(client: &Client, settings: &Settings, sidecars: &[Si
     }
 
     let proxy_group = settings.users().map_err(Failure::new)?.proxy_group;
-    let mut has_replaced = false;
+    let mark = Path::new(STATE_DIR).join(RESTART_MARK);
     for service in services {
         let file = service_token_file(Path::new(LOCAL_TOKEN_DIR), service.as_str());
         if file.exists() && look_up(client, &file).await?.is_some() {
             continue;
         }
-        has_replaced |= file.exists();
+        if file.exists() {
+            fs::write(&mark, "").context(mark.display())?;
+        }
 
         let secret = create(client, &service).await?.secret_id;
         let secret = secret.ok_or_else(|| Failure::new("the agent has not returned the secret of the new token"))?;
@@ -74,7 +78,18 @@ pub(super) async fn provide(client: &Client, settings: &Settings, sidecars: &[Si
     }
 
     // A proxy reads its token only when it starts.
-    if has_replaced { systemctl(&["try-restart", TRANSPARENT_UNIT]) } else { Ok(()) }
+    restart_if_marked(&mark, || systemctl(&["try-restart", TRANSPARENT_UNIT]))
+}
+
+fn restart_if_marked(mark: &Path, restart: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
+    if mark.exists() {
+        restart()?;
+    }
+    secret_file::remove(mark).context(mark.display())
+}
+
+pub(super) fn exist() -> bool {
+    Path::new(LOCAL_TOKEN_DIR).exists()
 }
 
 /// Deletes the tokens. One that cannot be deleted keeps its file, for another attempt.
@@ -135,4 +150,23 @@ fn is_refusal(error: &ClientError) -> bool {
 
 fn with_advice(error: &ClientError) -> Failure {
     Failure::new(if is_refusal(error) { format!("{error}\n{OPERATOR_ADVICE}") } else { error.to_string() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restart_is_due_until_it_has_succeeded() {
+        let directory = tempfile::tempdir().unwrap();
+        let mark = directory.path().join(RESTART_MARK);
+        let is_attempted = || restart_if_marked(&mark, || Err(Failure::new("no restart"))).is_err();
+
+        fs::write(&mark, "").unwrap();
+        assert!(is_attempted());
+        assert!(is_attempted());
+
+        restart_if_marked(&mark, || Ok(())).unwrap();
+        assert!(!is_attempted());
+    }
 }
