@@ -65,6 +65,10 @@ impl Route {
                 let command = words.join(" ");
                 return Err(Failure::new(format!("--context: \"weft {command}\" needs one agent: use --http-addr")));
             }
+            // An unset shell variable must not send a write to the local agent, or to the cluster of WEFT_CONTEXT.
+            if !is_in(OBSERVERS) && matches.get_one::<String>("context").is_some_and(String::is_empty) {
+                return Err(Failure::new("--context: expected the name of a kubeconfig context, found an empty value"));
+            }
             if has_any(&["http_addr"]) || (has_any(&["token", "token_file"]) && !is_in(OBSERVERS)) {
                 return Err(Failure::new(
                     "--context uses your rights in Kubernetes, so it cannot be used with --http-addr, --token or --token-file",
@@ -131,6 +135,8 @@ mod tests {
             ("weft kv delete a", "Widest reads current"),
             ("weft kv delete a --context prod", "Widest writes prod"),
             ("weft kv delete a --context prod --token t", "refused"),
+            ("weft snapshot restore a --context=", "refused"),
+            ("weft stat --context=", "Observer reads current"),
             ("weft kv get a --token t", "agent"),
             ("weft lint a.hcl", "agent"),
             ("weft lint a.hcl --context prod", "Widest writes prod"),
