@@ -82,7 +82,9 @@ impl Route {
         let http = HttpFlags::from_arg_matches(matches).map_err(Failure::new)?;
         let context = http.context(env);
         let checks_files = is_in(&["lint"]) && has_any(&["files", "file"]);
-        if context.is_none() && (http.names_agent(env) || is_in(DAEMONS) || checks_files) {
+        // Scripts for Consul take a failure to mean that the local agent is down.
+        let expects_agent = is_in(DAEMONS) || (env.is_consul && !is_in(OBSERVERS));
+        if context.is_none() && (http.names_agent(env) || expects_agent || checks_files) {
             return Ok(None);
         }
 
@@ -155,6 +157,15 @@ mod tests {
         let both = Env::from([("WEFT_CONTEXT", "prod"), ("CONSUL_HTTP_ADDR", "a:1")]);
         assert_eq!(route("weft kv delete a", &both), "agent");
         assert_eq!(route("weft kv delete a --context test", &both), "Widest writes test");
+    }
+
+    #[test]
+    fn under_the_name_consul_a_command_needs_a_named_context() {
+        let mut env = Env::from([("HOME", "/root")]);
+        env.is_consul = true;
+        assert_eq!(route("consul snapshot save a", &env), "agent");
+        assert_eq!(route("consul snapshot save a --context prod", &env), "Widest writes prod");
+        assert_eq!(route("consul stat", &env), "Observer reads current");
     }
 
     #[test]
