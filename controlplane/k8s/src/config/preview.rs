@@ -20,7 +20,7 @@ const CONFLICTED: &str = "Conflicted";
 
 pub(crate) struct Preview {
     before: BTreeSet<Finding>,
-    /// Only the changed object has doubts.
+    /// Only the changed object has doubts, and none of them has a filter.
     pub(crate) after: Plan<'static>,
     changed: (Resource, Key),
 }
@@ -44,8 +44,10 @@ impl Preview {
         let refused = BTreeMap::new();
         let after = Plan::new(settings, after, &pods.groups, &certificates, Entries::new(&stored, &refused));
         let mut after = after.without_entries();
-        for resource in after.resources.iter_mut().filter(|resource| resource.id() != changed) {
-            resource.doubts.clear();
+        for resource in &mut after.resources {
+            // Anybody can ask for a preview, and the result of a filter would reveal the metadata of other tenants.
+            let is_changed = resource.id() == changed;
+            resource.doubts.retain(|doubt| is_changed && doubt.instances.filter.is_empty());
         }
         Self { before: findings(&before), after, changed }
     }

@@ -150,7 +150,8 @@ async fn resources_name_services_and_get_warnings() {
     assert_warns(&resource("ServiceDefaults", "api", "{protocol: http}"), "run as account, so write svc:api").await;
     until_synced(&weft, "servicedefaults api", "True Synced Warning: nothing runs as api").await;
     let subsets = "{name: svc:api, subsets: {a: {labels: {version: v1}}, b: {filter: Service.Meta.version == v1}}}";
-    assert_warns(&resource("ServiceResolver", "api", subsets), "is in the subset b").await;
+    let printed = weft.apply(&resource("ServiceResolver", "api", subsets)).await;
+    assert!(!printed.contains("is in the subset"), "{printed}");
     until_synced(&weft, "serviceresolver api", "True Synced Warning: no instance of account is in the subset b").await;
 
     weft.remove_pod("a").await;

@@ -219,6 +219,14 @@ fn a_preview_warns_whether_the_router_or_the_route_comes_first() {
 }
 
 #[test]
+fn a_preview_runs_no_filter_of_its_caller() {
+    let objects = [resource("ServiceResolver", "{name: the-api, subsets: {a: {filter: Service.Meta.version == v1}}}")];
+    let resolver = CUSTOM_KINDS.iter().find(|kind| kind.entry == Kind::ServiceResolver).unwrap().resource;
+    let preview = Preview::new(&settings(), &shop(&[]), &shop(&objects), (resolver, Key::new("shop", "a")));
+    assert_eq!(preview.after.resources.iter().map(|planned| planned.doubts.len()).collect::<Vec<_>>(), [0]);
+}
+
+#[test]
 fn a_router_that_the_calls_to_services_bypass_has_a_warning() {
     let router = resource("ServiceRouter", &ROUTER.replace("svc:api", "cart-a"));
     let objects = [router, resource("HTTPRoute", &ROUTE.replace("api", "cart"))];
