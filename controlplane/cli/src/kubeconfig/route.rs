@@ -36,10 +36,21 @@ const REPORTS: &[&str] = &["explain", "verify"];
 const CLUSTER_WIDE: &[&str] =
     &["acl", "connect ca", "datacenter", "kv", "lock", "machine", "operator", "peering", "session", "snapshot"];
 
+/// Whether a command without a context and without an agent uses the current context.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fallback {
+    Silent,
+    /// It does, and names the context to the person at the terminal.
+    Announced,
+    /// Scripts take a failure to mean that the local agent is down.
+    Refused,
+}
+
 /// How a command reaches the servers in a cluster.
 pub(super) struct Route {
     /// `None`: the current context, and only if no agent runs on this machine.
     pub(super) context: Option<String>,
+    pub(super) fallback: Fallback,
     pub(super) namespace: Option<String>,
     pub(super) has_default_namespace: bool,
     pub(super) rights: Rights,
@@ -88,10 +99,18 @@ impl Route {
             return Ok(None);
         }
 
+        let fallback = if is_in(OBSERVERS) {
+            Fallback::Silent
+        } else if env.is_terminal {
+            Fallback::Announced
+        } else {
+            Fallback::Refused
+        };
         let port = if is_in(&["ui"]) { matches.get_one::<u16>("port").copied() } else { None };
         let services = matches.ids().filter_map(|id| matches.try_get_many::<ServiceArg>(id.as_str()).ok().flatten());
         Ok(Some(Self {
             context: context.map(str::to_owned),
+            fallback,
             namespace: Some(http.namespace(env).to_owned()).filter(|name| !name.is_empty()),
             has_default_namespace: !is_in(CLUSTER_WIDE),
             rights: if is_in(OBSERVERS) && !has_any(&["forget"]) { Rights::Observer } else { Rights::Widest },
@@ -148,6 +167,25 @@ mod tests {
             ("weft keygen", "agent"),
         ] {
             assert_eq!(route(line, &Env::default()), wanted, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_script_uses_the_current_context_only_to_observe() {
+        for (line, wanted) in [
+            ("weft stat", [Fallback::Silent; 2]),
+            ("weft snapshot save a", [Fallback::Refused, Fallback::Announced]),
+            ("weft kv get a", [Fallback::Refused, Fallback::Announced]),
+            ("weft members", [Fallback::Refused, Fallback::Announced]),
+            ("weft machine token --for vm-1", [Fallback::Refused, Fallback::Announced]),
+        ] {
+            let matches = Cli::command().try_get_matches_from(line.split(' ')).unwrap();
+            let found = [false, true].map(|is_terminal| {
+                let mut env = Env::from([("HOME", "/root")]);
+                env.is_terminal = is_terminal;
+                Route::of(&matches, &env).unwrap().unwrap().fallback
+            });
+            assert_eq!(found, wanted, "{line}");
         }
     }
 

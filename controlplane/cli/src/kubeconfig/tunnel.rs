@@ -8,7 +8,7 @@ use weft_client::{Client, HttpFlags};
 use weft_k8s::Kubernetes;
 use weft_k8s::access::{Access, Forwarder, Forwarding, Rights};
 
-use super::route::Route;
+use super::route::{Fallback, Route};
 
 /// Opens a tunnel that lasts until the process ends. `None` if the command is left to the local agent.
 pub(super) fn open(route: &Route) -> Result<Option<Tunnel>, Failure> {
@@ -57,11 +57,26 @@ async fn access(route: &Route) -> Result<Option<Access>, Failure> {
     if !agent.is_absent().await {
         return Ok(None);
     }
+    if route.fallback == Fallback::Refused {
+        if let Some(current) = Kubernetes::current_context() {
+            eprintln!(
+                "Notice: to use the Kubernetes cluster in a script, add --context {current}, or set WEFT_CONTEXT"
+            );
+        }
+        return Ok(None);
+    }
+
     // Nobody has asked for Kubernetes, so let the first request report that no agent runs.
     let Ok(kubernetes) = Kubernetes::connect_for_forwarding(None).await else { return Ok(None) };
 
     match Access::open(&kubernetes, namespace, route.rights).await {
-        Ok(access) => Ok(Some(access)),
+        Ok(access) => {
+            if route.fallback == Fallback::Announced {
+                let current = Kubernetes::current_context().unwrap_or_else(|| "of this pod".to_owned());
+                eprintln!("Notice: no agent runs at {}, so using the Kubernetes context {current}", agent.address());
+            }
+            Ok(Some(access))
+        }
         Err(error) if route.rights == Rights::Observer => Err(Failure::new(format!(
             "No agent runs at {}. In the cluster of your kubeconfig file: {error}",
             agent.address()

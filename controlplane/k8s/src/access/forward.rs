@@ -67,7 +67,7 @@ async fn answer(access: Arc<Access>, forwarding: Forwarding, request: Request<Bo
 }
 
 fn needs_context() -> String {
-    let current = kube::config::Kubeconfig::read().ok().and_then(|config| config.current_context);
+    let current = crate::Kubernetes::current_context();
     format!(
         "no agent runs on this machine. To send this request to the Kubernetes cluster, add --context {}, or set WEFT_CONTEXT",
         current.as_deref().unwrap_or("NAME")

@@ -69,6 +69,12 @@ impl Kubernetes {
         Http::new(config).map(Self)
     }
 
+    /// The name of the current context of the kubeconfig file.
+    #[must_use]
+    pub fn current_context() -> Option<String> {
+        kube::config::Kubeconfig::read().ok()?.current_context
+    }
+
     /// The namespace of the context.
     pub(crate) fn namespace(&self) -> &str {
         self.0.client.default_namespace()

@@ -62,7 +62,7 @@ async fn the_mesh_heals_without_the_restart_of_a_pod() {
 
     sh("weft kv put lost yes --context test").await;
     heals("lost volumes", page.lose_volumes()).await;
-    until_prints("weft kv get lost", "No key exists").await;
+    until_prints("weft kv get lost --context test", "No key exists").await;
     assert_eq!(sh(PODS).await, pods);
 
     replace_called_pods().await;
@@ -206,7 +206,7 @@ async fn heals<T>(name: &str, event: impl Future<Output = T>) -> usize {
     until_compared(before).await;
     until_ok("all proxies are in step", 30 * SECOND, async || {
         tokio::time::sleep(SECOND / 2).await;
-        let listed = try_sh("weft proxies --all").await.unwrap_or_else(|output| output);
+        let listed = try_sh("weft proxies --all --context test").await.unwrap_or_else(|output| output);
         let rows: Vec<_> = listed.lines().filter(|line| line.contains("_proxy") && !line.contains("stolen")).collect();
         if rows.len() == 8 && rows.iter().all(|row| row.contains("in step")) { Ok(()) } else { Err(listed) }
     })
@@ -246,10 +246,11 @@ async fn commands_have_the_rights_of_their_user() {
         kubectl config set-context view --cluster test --user view --namespace shop")
     .await;
     for (command, wanted) in [
-        ("verify -n shop svc/api", "0 failed, 0 not known"),
-        ("verify -n nodes deploy/db", "0 failed, 0 not known"),
-        ("machine token --for vm-1", "exit 0"),
-        ("intention suggest", "exit 0"),
+        ("verify -n shop svc/api --context test", "0 failed, 0 not known"),
+        ("verify -n nodes deploy/db --context test", "0 failed, 0 not known"),
+        ("machine token --for vm-1 --context test", "exit 0"),
+        ("intention suggest --context test", "exit 0"),
+        ("members", "exit 1"),
         ("kv put a b", "add --context test"),
         ("kv put a b --context view", "cannot update resource"),
         ("acl token list --context view", "Permission denied"),
