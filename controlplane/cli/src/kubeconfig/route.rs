@@ -92,6 +92,16 @@ impl Route {
 
         let http = HttpFlags::from_arg_matches(matches).map_err(Failure::new)?;
         let context = http.context(env);
+        // A tunnel sends only the token that it has read from the cluster.
+        if has_any(&["import_token"]) {
+            if context.is_some() {
+                return Err(Failure::new(
+                    "--import-token cannot be used with --context or WEFT_CONTEXT: use --http-addr and --token",
+                ));
+            }
+            return Ok(None);
+        }
+
         let checks_files = is_in(&["lint"]) && has_any(&["files", "file"]);
         // Scripts for Consul take a failure to mean that the local agent is down.
         let expects_agent = is_in(DAEMONS) || (env.is_consul && !is_in(OBSERVERS));
@@ -164,6 +174,8 @@ mod tests {
             ("weft snapshot agent", "agent"),
             ("weft leave", "agent"),
             ("weft leave --context prod", "refused"),
+            ("weft datacenter join --import --import-token t", "agent"),
+            ("weft datacenter join --import --import-token t --context prod", "refused"),
             ("weft keygen", "agent"),
         ] {
             assert_eq!(route(line, &Env::default()), wanted, "{line}");
