@@ -140,7 +140,7 @@ impl Rewriter<'_> {
                         return Ok(());
                     }
                     remove_openings(&mut spec.fields);
-                    spec.only_updates = true;
+                    spec.only_updates = !restricts_calls(&spec.fields);
                 }
             }
         }
@@ -320,7 +320,8 @@ fn shared(service: &Key, account: &Account) -> Fault {
     let others = if account.has_other_pods { "pods" } else { "ports" };
     let why = format!(
         "the account {name} also has {others} outside the Service {service}, so rules that allow or route calls are left \
-         out: write {name} to include them, or give the Service's pods their own account"
+         out, as are new defaults without extAuthz, strict mode or \"outside: deny\". The rest applies to the whole \
+         account: write {name} to include everything, or give the Service's pods their own account"
     );
     Fault::new(SHARED, why)
 }
@@ -334,6 +335,11 @@ fn deny(source: &mut Value) {
         fields.shift_remove("permissions");
         fields.insert("action".to_owned(), json!("deny"));
     }
+}
+
+/// Whether these are defaults that deny calls, which must not be left out.
+fn restricts_calls(spec: &Value) -> bool {
+    !spec["extAuthz"].is_null() || spec["mutualTLSMode"] == "strict" || spec["outside"] == "deny"
 }
 
 /// Removes the settings of a ServiceDefaults that let more calls pass.

@@ -120,6 +120,21 @@ fn defaults_keep_their_limits_and_lose_their_openings_when_an_account_becomes_sh
 }
 
 #[test]
+fn new_defaults_that_deny_calls_apply_to_a_shared_account() {
+    let key = (Kind::ServiceDefaults, "shop/the-api".to_owned());
+    for (fields, wanted) in [
+        ("mutualTLSMode: strict", "strict"),
+        ("outside: deny, mutualTLSMode: permissive", "deny"),
+        ("protocol: http, extAuthz: {service: 'svc:web'}", "the-web"),
+    ] {
+        let found = Outcome::of(&[resource("ServiceDefaults", &format!("{{name: 'svc:blue', {fields}}}"))]);
+        assert_eq!(found.reason(0), "SharedAccount", "{:?}", found.statuses);
+        let entry = found.entries[&key].to_string();
+        assert!(entry.contains(wanted) && !entry.contains("permissive"), "{entry}");
+    }
+}
+
+#[test]
 fn each_kind_can_name_services() {
     for (kind, spec) in [
         (
