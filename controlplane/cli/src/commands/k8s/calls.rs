@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use http::StatusCode;
 use serde::Deserialize;
 use tokio::time::sleep;
 use weft_client::env::Env;
 use weft_client::failure::Failure;
 use weft_client::{Client, HttpFlags};
-use weft_k8s::Kubernetes;
 use weft_k8s::access::Forwarder;
 use weft_k8s::check::{Finding, Line, Mesh};
+use weft_k8s::{Error, Kubernetes};
 use weft_policy::lint::Severity;
 use weft_policy::observed::proxies::AllProxies;
 use weft_policy::verify::report::Outcome;
@@ -29,6 +30,33 @@ pub(super) enum Depth {
     Probes,
 }
 
+/// Why the servers cannot be asked.
+enum NoAccess {
+    /// The user lacks rights or credentials, which says nothing about the mesh.
+    Denied(Failure),
+    Broken(Failure),
+}
+
+impl NoAccess {
+    fn of(error: Error) -> Self {
+        if matches!(error, Error::Status { status: StatusCode::FORBIDDEN, .. }) {
+            Self::Denied(Failure::new(error))
+        } else {
+            Self::Broken(Failure::new(error))
+        }
+    }
+
+    fn into_line(self) -> Line {
+        match self {
+            Self::Denied(why) => {
+                let remedy = "run the command with access to the servers, which lint and verify need too";
+                line(CONNECTED, Ok(finding(Vec::new(), vec![format!("not known: {why}")], remedy)))
+            }
+            Self::Broken(why) => line(CONNECTED, Err(why)),
+        }
+    }
+}
+
 pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, depth: Depth, env: &Env) -> Vec<Line> {
     let mesh = match Mesh::find(kubernetes, namespace).await {
         Ok(Some(mesh)) => mesh,
@@ -37,10 +65,7 @@ pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, dept
     };
     let (client, _forwarder) = match connect(&mesh, env).await {
         Ok(connected) => connected,
-        Err(why) => {
-            let remedy = "run the command with access to the servers, which lint and verify need too";
-            return vec![line(CONNECTED, Ok(finding(Vec::new(), vec![format!("not known: {why}")], remedy)))];
-        }
+        Err(why) => return vec![why.into_line()],
     };
 
     let mut lines = vec![line(CONNECTED, disconnected(&mesh, &client).await)];
@@ -58,17 +83,19 @@ pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, dept
     lines
 }
 
-async fn connect(mesh: &Mesh<'_>, env: &Env) -> Result<(Client, Option<Forwarder>), Failure> {
+async fn connect(mesh: &Mesh<'_>, env: &Env) -> Result<(Client, Option<Forwarder>), NoAccess> {
     let http = HttpFlags::default();
     if mesh.has_external_servers() {
         if !http.names_agent(env) {
-            return Err(Failure::new("the servers are outside the cluster: set WEFT_HTTP_ADDR and WEFT_HTTP_TOKEN"));
+            let why = Failure::new("the servers are outside the cluster: set WEFT_HTTP_ADDR and WEFT_HTTP_TOKEN");
+            return Err(NoAccess::Denied(why));
         }
-        return Ok((http.client(env)?.without_namespace().expecting_filtered(), None));
+        return Ok((http.client(env).map_err(NoAccess::Broken)?.without_namespace().expecting_filtered(), None));
     }
 
-    let access = mesh.access().await.map_err(Failure::new)?;
-    let (client, forwarder) = crate::kubeconfig::forwarded(&http, access.into(), env).await?;
+    let access = mesh.access().await.map_err(NoAccess::of)?;
+    let (client, forwarder) =
+        crate::kubeconfig::forwarded(&http, access.into(), env).await.map_err(NoAccess::Broken)?;
     Ok((client, Some(forwarder)))
 }
 
@@ -143,4 +170,22 @@ fn finding(failures: Vec<String>, warnings: Vec<String>, remedy: &str) -> Option
 fn line(title: &'static str, outcome: Result<Option<Finding>, Failure>) -> Line {
     let finding = outcome.unwrap_or_else(|why| finding(vec![why.message], Vec::new(), "see \"weft status\""));
     Line { section: "Calls", title, finding }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_missing_rights_are_a_warning() {
+        let answer =
+            |status| Error::Status { request: String::new(), status, text: String::new(), code: None, problem: None };
+        for (error, is_warning) in [
+            (answer(StatusCode::FORBIDDEN), true),
+            (answer(StatusCode::SERVICE_UNAVAILABLE), false),
+            (Error::Invalid("the Secret has no token".to_owned()), false),
+        ] {
+            assert_eq!(NoAccess::of(error).into_line().finding.map(|found| found.is_warning), Some(is_warning));
+        }
+    }
 }
