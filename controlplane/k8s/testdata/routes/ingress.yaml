@@ -299,3 +299,32 @@ requests:
   "GET a.test/x": 'web'
   "GET x.b.test/": 'web'
   "GET c.test/": 'far'
+---
+name: a wildcard with TLS does not get a host without TLS
+objects:
+  - {kind: Namespace, name: /weft}
+  - {kind: IngressClass, name: /weft, spec: {controller: weft.internal/ingress-controller}}
+  - kind: Ingress
+    name: plain
+    spec:
+      ingressClassName: weft
+      rules:
+        - host: "a.test"
+          http:
+            paths:
+              - {path: "/", pathType: ImplementationSpecific, backend: {service: {name: web, port: {name: http}}}}
+  - kind: Ingress
+    name: other/wild
+    spec:
+      ingressClassName: weft
+      tls: [{secretName: site}]
+      rules:
+        - host: "*.test"
+          http:
+            paths:
+              - {path: "/", pathType: ImplementationSpecific, backend: {service: {name: far, port: {name: http}}}}
+requests:
+  "GET a.test/": 'web'
+  "GET a.test:443/ sni=a.test": 404
+  "GET a.test:443/ sni=b.test": 404
+  "GET b.test:443/ sni=b.test": 'far'

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::gateway::PlannedGateway;
-use super::hostnames::specificity;
+use super::hostnames::{covers, specificity};
 use super::ports::ListenerRoutes;
 use super::{Certificates, Planner};
 use crate::cluster::Cluster;
@@ -121,12 +121,11 @@ fn plan_class(
 
     let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
     for (name, host) in hosts {
-        let https = gateway
-            .listeners
-            .iter()
-            .position(|listener| listener.protocol == ListenerProtocol::Https && listener.hostname == name);
+        // A host without TLS can fall under a wider listener, whose own routes must not get its requests.
+        let https = https_position(&gateway, name);
+        let has_tls = https.is_some_and(|position| gateway.listeners[position].hostname == name);
         let mut compiler = Compiler { planner: &mut *planner, gateway: &mut gateway, all: &all, faults: &mut faults };
-        let routes = compiler.host(name, &host, https.is_some());
+        let routes = compiler.host(name, &host, has_tls);
 
         let ranked = |route| (specificity(name), name.to_owned(), route);
         by_listener[0].extend(routes.plain.into_iter().map(ranked));
@@ -136,6 +135,14 @@ fn plan_class(
     }
     gateway.finish(planner, certificates, &by_listener);
     (gateway, faults)
+}
+
+/// The position of the listener that gets the HTTPS connections for a host.
+fn https_position(gateway: &PlannedGateway, host: &str) -> Option<usize> {
+    let listeners = gateway.listeners.iter().enumerate();
+    let covering = listeners
+        .filter(|(_, listener)| listener.protocol == ListenerProtocol::Https && covers(&listener.hostname, host));
+    covering.min_by_key(|(_, listener)| specificity(&listener.hostname)).map(|(position, _)| position)
 }
 
 fn classes(cluster: &Cluster) -> impl Iterator<Item = &Arc<IngressClass>> {
