@@ -328,3 +328,34 @@ requests:
   "GET a.test:443/ sni=a.test": 404
   "GET a.test:443/ sni=b.test": 404
   "GET b.test:443/ sni=b.test": 'far'
+---
+name: a restricted pattern relies on the use-regex of another Ingress
+objects:
+  - {kind: Namespace, name: /weft}
+  - {kind: IngressClass, name: /weft, spec: {controller: weft.internal/ingress-controller}}
+  - kind: Ingress
+    name: open
+    annotations:
+      nginx.ingress.kubernetes.io/use-regex: "true"
+    spec:
+      ingressClassName: weft
+      rules:
+        - host: "a.test"
+          http:
+            paths:
+              - {path: "/.*", pathType: ImplementationSpecific, backend: {service: {name: web, port: {name: http}}}}
+  - kind: Ingress
+    name: office
+    annotations:
+      nginx.ingress.kubernetes.io/allowlist-source-range: "10.0.0.0/8"
+    spec:
+      ingressClassName: weft
+      rules:
+        - host: "a.test"
+          http:
+            paths:
+              - {path: "/(admin|metrics)", pathType: ImplementationSpecific, backend: {service: {name: web, port: {name: http}}}}
+status:
+  "office": 'all requests for the host "a.test" get status 500: the Ingress shop/office needs use-regex for its paths'
+requests:
+  "GET a.test/admin": 500

@@ -13,6 +13,8 @@ const IDLE_SECONDS: u32 = 60;
 const HSTS: &str = "max-age=31536000; includeSubDomains";
 /// A host gets its first certificate by answering here without TLS.
 const ACME_CHALLENGES: &str = "/.well-known/acme-challenge";
+/// Without the dot, which ordinary paths have too.
+const REGEX_OPERATORS: [char; 9] = ['*', '+', '?', '(', '[', '{', '|', '$', '\\'];
 
 /// The classes of precedence. Prefixes and regular expressions share one, in which the longest comes first.
 const EXACT: u8 = 0;
@@ -66,6 +68,14 @@ impl<'a> Translated<'a> {
         }
         translated.options.faults.dedup();
         translated
+    }
+
+    /// Whether a restricted path of the host looks like a regular expression, but is compared as text.
+    pub(super) fn restricts_pattern(&self, host: &str) -> bool {
+        let restricts = !self.options.faults.is_empty() || !self.options.sources().is_open();
+        let rules = self.ingress.spec.rules.iter().filter(|rule| rule.host == host);
+        let mut paths = rules.flat_map(|rule| &rule.http.paths);
+        restricts && !self.options.uses_regex && paths.any(|given| given.path.contains(REGEX_OPERATORS))
     }
 
     fn common_filters(&self) -> Filters {

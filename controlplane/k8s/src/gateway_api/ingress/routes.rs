@@ -59,6 +59,10 @@ impl Compiler<'_, '_, '_, '_> {
         }
         // Regular expressions ignore case, so they would otherwise take `/ADMIN` from a restricted `/admin`.
         let ignores_case = ingresses().any(|translated| translated.options.uses_regex);
+        // ingress-nginx then reads all paths of the host as expressions. As text, they would miss their requests.
+        if ignores_case && let Some(unclear) = ingresses().find(|translated| translated.restricts_pattern(name)) {
+            return Err(format!("the Ingress {} needs use-regex for its paths", unclear.ingress.key()));
+        }
 
         let mut routes = HostRoutes::default();
         for &position in &host.ingresses {
