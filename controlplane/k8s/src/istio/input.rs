@@ -198,7 +198,8 @@ impl<'a> Input<'a> {
         }
 
         let is_gateway = spec.containers.iter().all(|container| container.name == ISTIO_PROXY);
-        let mut has_proxy = labels.get(from_istio::INJECT).is_some_and(|value| value == "true");
+        let mut has_proxy =
+            asks_for_proxy(&labels) || labels.get(from_istio::INJECT).is_some_and(|value| value == "true");
         let mut ports = Vec::new();
         for container in spec.running_containers() {
             if [ISTIO_PROXY, PROXY_CONTAINER].contains(&container.name.as_str()) {
@@ -311,9 +312,10 @@ fn in_order(objects: Vec<Value>, namespace: &str) -> Result<Vec<Value>, ConvertE
     Ok(by_age.into_values().collect())
 }
 
-fn asks_for_proxy(namespace: &Labels) -> bool {
+/// Whether the labels of a namespace or a pod put it into either mesh.
+fn asks_for_proxy(labels: &Labels) -> bool {
     let keys = ["istio-injection", "istio.io/rev", "istio.io/dataplane-mode", INJECT_LABEL];
-    keys.iter().filter_map(|key| namespace.get(*key)).any(|value| value != "disabled" && value != "none")
+    keys.iter().filter_map(|key| labels.get(*key)).any(|value| value != "disabled" && value != "none")
 }
 
 fn title(document: &Value) -> String {

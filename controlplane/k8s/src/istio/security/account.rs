@@ -66,17 +66,22 @@ impl<'a> Account<'a> {
         let mut called = workloads.to_vec();
         called.retain(|workload| !workload.ports.is_empty());
 
+        // If a policy is only for such pods, their Service is probably missing from the input.
+        let mut of_uncalled: Vec<_> = policies.iter().filter(|policy| policy.restricts()).collect();
+        of_uncalled.retain(|policy| !called.iter().any(|workload| policy.selects(workload)));
+
         let mut ports = Vec::new();
+        let mut has_same_ports = called.iter().all(|workload| workload.ports == called[0].ports);
         for workload in workloads {
             let port = |number, protocol| Port { number, protocol, policies: Applied::to(workload, policies) };
             ports.extend(workload.ports.iter().map(|own| port(Some(own.number), own.protocol)));
-            if called.is_empty() {
+            if called.is_empty() || of_uncalled.iter().any(|policy| policy.selects(workload)) {
                 ports.push(port(None, None));
+                has_same_ports &= called.is_empty();
             }
         }
 
         let applied = policies.iter().filter(|policy| workloads.iter().any(|workload| policy.selects(workload)));
-        let has_same_ports = called.iter().all(|workload| workload.ports == called[0].ports);
         Self { key, ports, policies: Applied(applied.collect()), has_same_ports }
     }
 
@@ -228,7 +233,7 @@ impl<'a> Account<'a> {
 
         let mut sources = Vec::new();
         for port in self.ports.iter().filter(|port| port.number.is_some() && port.allows_plaintext() == Some(true)) {
-            if closed.contains(&port.number) {
+            if closed.contains(&port.number) || closed.contains(&None) {
                 for policy in &self.policies.0 {
                     policy.spec.report(&format!("all workloads of {} refuse plaintext, because some must", self.key));
                 }

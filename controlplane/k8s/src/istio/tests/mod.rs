@@ -129,6 +129,31 @@ fn an_unknown_field_or_a_wrong_type_is_named_wherever_it_is() {
     }
 }
 
+#[test]
+fn a_denial_reaches_pods_without_ports_and_pods_that_join_by_a_label() {
+    for (namespace, policy_namespace) in [("shop", "shop"), ("plain", "istio-system")] {
+        let labels = json!({"app": "admin", "istio.io/dataplane-mode": "ambient"});
+        let conversion = in_shop(&[
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "plain"}}),
+            json!({
+                "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "admin", "namespace": namespace, "labels": labels},
+                "spec": {"serviceAccountName": "api", "containers": [{"name": "admin"}]},
+            }),
+            json!({
+                "apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy",
+                "metadata": {"name": "nobody", "namespace": policy_namespace},
+                "spec": {"selector": {"matchLabels": {"app": "admin"}}},
+            }),
+        ]);
+
+        let of_kind = |kind: &str| conversion.resources.iter().find(|resource| resource["kind"] == kind);
+        let intentions = &of_kind("ServiceIntentions").unwrap()["spec"];
+        assert_eq!(intentions["destination"], json!({"name": "api", "namespace": namespace}));
+        assert_eq!(intentions["sources"], json!([{"name": "*", "namespace": "*", "action": "deny"}]));
+        assert_eq!(of_kind("NetworkIntentions"), None);
+    }
+}
+
 /// The subsets of `api`, and the Gateway `edge`.
 fn around_routes() -> &'static [Value] {
     static OBJECTS: std::sync::LazyLock<Vec<Value>> = std::sync::LazyLock::new(|| file("traffic")[..2].to_vec());
