@@ -1,8 +1,18 @@
 //! String matches, as proxies support them.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use regex::bytes::RegexBuilder;
+use regex::bytes::{Regex, RegexBuilder};
+
+/// Compiled expressions by their patterns. Each host of a route is an expression, and a comparison of route tables matches
+/// it thousands of times. No result depends on the contents.
+static COMPILED: Mutex<BTreeMap<String, Arc<Regex>>> = Mutex::new(BTreeMap::new());
+
+/// The number of expressions in `COMPILED`, and the size of the automaton of each.
+const COMPILED_MAX: usize = 512;
+const COMPILED_BYTES_MAX: usize = 32 << 10;
 
 /// A string match on bytes, like Envoy's `StringMatcher`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -79,6 +89,44 @@ pub(crate) fn described(what: &str, value: Option<String>, invert: bool) -> Stri
 /// Whether the regular expression matches all of `bytes`. An invalid expression matches nothing; the compiler creates
 /// only valid ones.
 pub(crate) fn matches_whole(pattern: &str, bytes: &[u8]) -> bool {
-    let regex = RegexBuilder::new(&format!("\\A(?:{pattern})\\z")).unicode(false).build();
-    regex.is_ok_and(|regex| regex.is_match(bytes))
+    compiled(pattern).is_some_and(|regex| regex.is_match(bytes))
+}
+
+fn compiled(pattern: &str) -> Option<Arc<Regex>> {
+    let known = COMPILED.lock().unwrap_or_else(PoisonError::into_inner).get(pattern).cloned();
+    if known.is_some() {
+        return known;
+    }
+
+    let whole = format!("\\A(?:{pattern})\\z");
+    let small = RegexBuilder::new(&whole)
+        .unicode(false)
+        .size_limit(COMPILED_BYTES_MAX)
+        .dfa_size_limit(COMPILED_BYTES_MAX)
+        .build();
+    let Ok(regex) = small.map(Arc::new) else {
+        return RegexBuilder::new(&whole).unicode(false).build().ok().map(Arc::new);
+    };
+
+    let mut all = COMPILED.lock().unwrap_or_else(PoisonError::into_inner);
+    if all.len() >= COMPILED_MAX {
+        all.clear();
+    }
+    all.insert(pattern.to_owned(), Arc::clone(&regex));
+    Some(regex)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches_whole;
+
+    #[test]
+    fn small_and_large_expressions_match_alike_each_time() {
+        for count in [2, 1000, 2, 1000] {
+            let pattern = format!("(?:[a-c]x[0-9]){{{count}}}");
+            assert!(matches_whole(&pattern, "bx7".repeat(count).as_bytes()));
+            assert!(!matches_whole(&pattern, "bx7".repeat(count + 1).as_bytes()));
+            assert!(!matches_whole("[", b"["));
+        }
+    }
 }

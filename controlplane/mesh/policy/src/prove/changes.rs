@@ -350,9 +350,8 @@ impl<'a> Comparison<'a> {
     fn newly_gets(&self, call: &Call, tables: &[Vec<Rc<Table>>; 2], request: Option<&Request>, action: Action) -> bool {
         let [before, after] = &self.states;
         [false, true].into_iter().any(|is_isolated| {
-            let old_actions = before.actions(call, is_isolated, &tables[0], request);
-            let new_actions = after.actions(call, is_isolated, &tables[1], request);
-            new_actions.contains(&action) && !old_actions.contains(&action)
+            after.actions(call, is_isolated, &tables[1], request).contains(&action)
+                && !before.actions(call, is_isolated, &tables[0], request).contains(&action)
         })
     }
 
