@@ -51,3 +51,8 @@ metadata: {name: offices, namespace: istio-system}
 spec:
   selector: {matchLabels: {istio: ingressgateway}}
   rules: [{from: [{source: {remoteIpBlocks: [192.0.2.0/24, 198.51.100.7]}}]}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: ingress, namespace: istio-system, labels: {istio: ingressgateway}}
+spec: {serviceAccountName: ingress, containers: [{name: istio-proxy}]}

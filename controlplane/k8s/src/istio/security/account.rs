@@ -78,6 +78,12 @@ impl<'a> Account<'a> {
             if called.is_empty() || of_uncalled.iter().any(|policy| policy.selects(workload)) {
                 ports.push(port(None, None));
                 has_same_ports &= called.is_empty();
+            } else if !workload.ports.is_empty() {
+                // A Service that the input lacks may lead to such a port, with any protocol.
+                for number in undeclared_ports(workload, policies) {
+                    ports.push(port(Some(number), None));
+                    has_same_ports = false;
+                }
             }
         }
 
@@ -119,11 +125,8 @@ impl<'a> Account<'a> {
         // `*` sorts first, so a caller follows the wildcards that cover it. It is listed only if it differs from them.
         let mut listed = Vec::<(&Key, &str, Value)>::new();
         for key in &callers {
-            let caller = match gateways.iter().find(|gateway| gateway.key == *key).map(|gateway| &gateway.pods) {
-                Some(pods) if pods.iter().all(|pod| pod.account == pods[0].account) => {
-                    Caller::Account(&pods[0].account)
-                }
-                Some(_) => Caller::Unknown,
+            let caller = match gateways.iter().find(|gateway| gateway.key == *key) {
+                Some(gateway) => self.identity(gateway),
                 None => Caller::Account(key),
             };
             let (field, rule) = self.rule(caller).map_err(|TooLong| "its rules need too many permissions")?;
@@ -135,6 +138,24 @@ impl<'a> Account<'a> {
             .into_iter()
             .map(|(key, field, rule)| json!({"name": key.name, "namespace": key.namespace, field: rule}))
             .collect())
+    }
+
+    /// The caller that Istio's policies see in a gateway.
+    fn identity<'g>(&self, gateway: &'g Gateway) -> Caller<'g> {
+        let mut leaves = self.policies.rules().into_iter().flat_map(|rule| rule.condition.leaves());
+        let names_callers = leaves.any(|leaf| matches!(leaf, Condition::Caller(key) if key.namespace != WILDCARD));
+
+        // Istio's own kind of Gateway selects pods in any namespace.
+        if names_callers && gateway.is_guessed && gateway.original.is_some() {
+            self.policies.report(&format!(
+                "the calls that depend on the identity of the Gateway {} are denied: add its Deployment to the input",
+                gateway.key
+            ));
+            return Caller::Unknown;
+        }
+
+        let account = &gateway.pods[0].account;
+        if gateway.pods.iter().all(|pod| pod.account == *account) { Caller::Account(account) } else { Caller::Unknown }
     }
 
     /// The `action` or the `permissions` for a caller. Permissions deny all connections to ports without HTTP.
@@ -250,6 +271,23 @@ impl<'a> Account<'a> {
             output.shared(Kind::NetworkIntentions, self.key)["sources"] = sources.into();
         }
     }
+}
+
+/// Reports and returns the ports that a policy denies by number, but that the workload does not declare.
+fn undeclared_ports(workload: &Workload, policies: &[Policy<'_>]) -> BTreeSet<u16> {
+    let mut numbers = BTreeSet::new();
+    for policy in policies.iter().filter(|policy| policy.selects(workload)) {
+        for number in policy.denies.iter().flat_map(|rule| rule.condition.ports()) {
+            if workload.ports.iter().all(|own| own.number != number) {
+                policy.spec.report(&format!(
+                    "{} declares no port {number}, so the denial covers all its ports: add the Service, or narrow the selector",
+                    workload.account
+                ));
+                numbers.insert(number);
+            }
+        }
+    }
+    numbers
 }
 
 pub(super) fn deny_all(key: &Key, destination: &Key, output: &mut Output) {

@@ -104,7 +104,7 @@ fn files_convert_as_recorded_and_the_controller_accepts_the_results() {
 
 #[test]
 fn an_unknown_field_or_a_wrong_type_is_named_wherever_it_is() {
-    for object in [file("traffic"), file("security")].concat() {
+    for object in [file("traffic"), file("security")].into_iter().flatten().filter(|object| object["kind"] != "Pod") {
         let mut open = vec!["/spec".to_owned()];
         while let Some(pointer) = open.pop() {
             let mut changed = object.clone();
@@ -151,6 +151,27 @@ fn a_denial_reaches_pods_without_ports_and_pods_that_join_by_a_label() {
         assert_eq!(intentions["destination"], json!({"name": "api", "namespace": namespace}));
         assert_eq!(intentions["sources"], json!([{"name": "*", "namespace": "*", "action": "deny"}]));
         assert_eq!(of_kind("NetworkIntentions"), None);
+    }
+}
+
+#[test]
+fn a_denial_holds_if_the_input_lacks_the_gateway_pods_or_the_port() {
+    for (rule, denied, message) in [
+        (json!({"from": [{"source": {"namespaces": ["istio-ingress"]}}]}), "edge", "identity of the Gateway shop/edge"),
+        (json!({"to": [{"operation": {"ports": ["9999"]}}]}), "*", "shop/api declares no port 9999"),
+    ] {
+        let policy = json!({
+            "apiVersion": "security.istio.io/v1", "kind": "AuthorizationPolicy", "metadata": {"name": "denial"},
+            "spec": {"selector": {"matchLabels": {"app": "api"}}, "action": "DENY", "rules": [rule]},
+        });
+        let conversion = in_shop(&[file("security").remove(0), policy]);
+
+        let intentions = conversion.resources.iter().find(|resource| resource["kind"] == "ServiceIntentions").unwrap();
+        let sources = intentions["spec"]["sources"].as_array().unwrap();
+        assert_eq!(sources.iter().find(|source| source["name"] == denied).unwrap()["action"], "deny");
+
+        let remark = conversion.remarks.iter().find(|remark| remark.message.contains(message)).unwrap();
+        assert_eq!(remark.severity, Severity::NotConverted);
     }
 }
 
