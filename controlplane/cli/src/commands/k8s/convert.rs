@@ -14,7 +14,9 @@ const INCOMPLETE: u8 = 2;
 /// Convert Istio's resources into resources for weft, and print them
 ///
 /// The input must include the Services and workloads that Istio's resources refer to. The command changes nothing in the
-/// cluster. It lists each field that it cannot convert and exits with 2; the output then denies the affected calls.
+/// cluster. It lists each field that it cannot convert and exits with 2. Calls that depend on an unconverted part
+/// of a security policy are denied, but restrictions in Envoy filters, Sidecar egress and Istio's mesh configuration
+/// are only reported.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
