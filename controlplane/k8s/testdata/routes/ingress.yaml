@@ -222,6 +222,8 @@ requests:
   "GET a.test/admin": 403
   "GET a.test/ADMIN/x": 403
   "GET a.test/admin;x": 403
+  "GET a.test/admin.php": 403
+  "GET a.test/private.php": 500
   "GET a.test/admin client=192.0.2.1": 'cart'
   "GET a.test/admin client=10.9.0.1": 403
   "GET a.test/private/x": 500

@@ -164,6 +164,11 @@ impl Options {
         SourceRule::of(&self.lists)
     }
 
+    /// Whether the Ingress refuses any requests.
+    pub(super) fn restricts(&self) -> bool {
+        !self.faults.is_empty() || !self.sources().is_open()
+    }
+
     /// The `CORS` of the routes.
     pub(super) fn cors(&self, ingress: &Ingress) -> Option<Value> {
         if !self.has_cors {

@@ -72,10 +72,9 @@ impl<'a> Translated<'a> {
 
     /// Whether a restricted path of the host looks like a regular expression, but is compared as text.
     pub(super) fn restricts_pattern(&self, host: &str) -> bool {
-        let restricts = !self.options.faults.is_empty() || !self.options.sources().is_open();
         let rules = self.ingress.spec.rules.iter().filter(|rule| rule.host == host);
         let mut paths = rules.flat_map(|rule| &rule.http.paths);
-        restricts && !self.options.uses_regex && paths.any(|given| given.path.contains(REGEX_OPERATORS))
+        self.options.restricts() && !self.options.uses_regex && paths.any(|given| given.path.contains(REGEX_OPERATORS))
     }
 
     fn common_filters(&self) -> Filters {
@@ -142,6 +141,18 @@ impl<'a> Translated<'a> {
 }
 
 impl Path<'_> {
+    /// The match in which the prefix `/admin` also covers `/admin.php`.
+    pub(super) fn text_match(&self) -> Match {
+        let precedence = self.matching.precedence;
+        match self.matching.criteria["PathSegments"].as_str() {
+            // The lengths differ for `/admin/`, which covers nothing more as text.
+            Some(prefix) if precedence == (BY_LENGTH, Reverse([prefix.len(), 0, 0, 0])) => {
+                matching(self.host, precedence, json!({"PathPrefix": prefix}))
+            }
+            _ => self.matching.clone(),
+        }
+    }
+
     /// The filters for requests over TLS.
     pub(super) fn with_hsts(&self) -> Filters {
         let mut filters = self.filters.clone();

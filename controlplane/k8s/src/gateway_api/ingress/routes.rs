@@ -68,7 +68,8 @@ impl Compiler<'_, '_, '_, '_> {
         for &position in &host.ingresses {
             let Translated { options, paths, .. } = &all[position];
             for path in paths.iter().filter(|path| path.host == name) {
-                let mut matching = path.matching.clone();
+                let mut matching =
+                    if ignores_case && options.restricts() { path.text_match() } else { path.matching.clone() };
                 if ignores_case && matching.criteria.get("PathRegex").is_none() {
                     matching.criteria["CaseInsensitive"] = json!(true);
                 }
