@@ -305,3 +305,22 @@ fn the_weights_of_a_splitter_add_up() {
         crate::config::kinds::checked(Kind::ServiceSplitter, fields.as_object().unwrap().clone()).unwrap();
     }
 }
+
+#[test]
+fn a_restricted_host_beyond_the_limit_closes_only_the_default_backend_of_its_namespace() {
+    let rules: Vec<_> = (0..150).map(|number| json!({"host": format!("h{number:03}.test")})).collect();
+    for (name, backend, expected) in [("shop/first", "web", json!(500)), ("other/first", "far", json!("far"))] {
+        let default = json!({"service": {"name": backend, "port": {"name": "http"}}});
+        let objects = json!([
+            {"kind": "Namespace", "name": "/weft"},
+            {"kind": "IngressClass", "name": "/weft", "spec": {"controller": crate::names::INGRESS_CONTROLLER}},
+            {"kind": "Ingress", "name": name, "spec": {"ingressClassName": "weft", "defaultBackend": default}},
+            {
+                "kind": "Ingress", "name": "late", "spec": {"ingressClassName": "weft", "rules": rules},
+                "annotations": {"nginx.ingress.kubernetes.io/allowlist-source-range": "10.0.0.0/8"},
+            },
+        ]);
+        let case = json!({"name": name, "objects": objects, "requests": {"GET h149.test/": expected}});
+        assert_eq!(differences(serde_json::from_value(case).unwrap()), Vec::<String>::new());
+    }
+}

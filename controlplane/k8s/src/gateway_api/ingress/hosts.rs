@@ -24,6 +24,8 @@ pub(super) struct Host<'a> {
     namespace: &'a str,
     /// The positions of the Ingresses that serve the host, from the oldest to the newest.
     pub(super) ingresses: Vec<usize>,
+    /// A restricted host of the same namespace that is beyond the limit, and whose requests this one would get.
+    pub(super) exposed: Option<&'a str>,
 }
 
 /// Assigns the hosts of Ingresses, which are sorted by age. `faults` gets the reasons why each one lacks some of its hosts.
@@ -49,9 +51,17 @@ pub(super) fn assign<'a>(
 
     let mut hosts = Hosts::new();
     for (is_new, position, namespace, name) in claims {
-        match check(&hosts, namespace, name, is_new) {
-            Ok(()) => hosts.entry(name).or_insert(Host { namespace, ingresses: Vec::new() }).ingresses.push(position),
-            Err(why) => faults[position].push(format!("the host {name:?} is not served: {why}")),
+        if let Err(why) = check(&hosts, namespace, name, is_new) {
+            faults[position].push(format!("the host {name:?} is not served: {why}"));
+        } else if hosts.len() < HOSTS_MAX || hosts.contains_key(name) {
+            let host = hosts.entry(name).or_insert(Host { namespace, ingresses: Vec::new(), exposed: None });
+            host.ingresses.push(position);
+        } else {
+            faults[position]
+                .push(format!("the host {name:?} is not served: an IngressClass can have {HOSTS_MAX} hosts"));
+            if all[position].options.restricts() {
+                close_wider(&mut hosts, namespace, name);
+            }
         }
     }
 
@@ -64,15 +74,27 @@ pub(super) fn assign<'a>(
 }
 
 fn check(hosts: &Hosts<'_>, namespace: &str, name: &str, is_new: bool) -> Result<(), String> {
-    let wildcard = format!("*.{}", name.split_once('.').unwrap_or_default().1);
+    let wildcard = wildcard_of(name);
     let owner = hosts.get(name).or(if is_new { hosts.get(wildcard.as_str()) } else { None });
     if let Some(owner) = owner.filter(|owner| owner.namespace != namespace) {
         return Err(format!("it belongs to the namespace {}", owner.namespace));
     }
-    if hosts.len() >= HOSTS_MAX && !hosts.contains_key(name) {
-        return Err(format!("an IngressClass can have {HOSTS_MAX} hosts"));
-    }
     Ok(())
+}
+
+/// Closes the hosts that would serve `name` without its restrictions. Those of other namespaces cannot name its Services,
+/// and stay open so that one namespace cannot close another's.
+fn close_wider<'a>(hosts: &mut Hosts<'a>, namespace: &str, name: &'a str) {
+    let wildcard = wildcard_of(name);
+    for (wider, host) in hosts {
+        if host.namespace == namespace && (wider.is_empty() || *wider == wildcard.as_str()) {
+            host.exposed = Some(name);
+        }
+    }
+}
+
+fn wildcard_of(name: &str) -> String {
+    format!("*.{}", name.split_once('.').unwrap_or_default().1)
 }
 
 impl Host<'_> {

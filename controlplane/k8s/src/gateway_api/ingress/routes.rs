@@ -52,6 +52,10 @@ impl Compiler<'_, '_, '_, '_> {
     }
 
     fn open_host(&mut self, name: &str, host: &Host<'_>, has_tls: bool) -> Result<HostRoutes, String> {
+        if let Some(exposed) = host.exposed {
+            return Err(format!("it covers the restricted host {exposed:?}, for which the IngressClass has no room"));
+        }
+
         let all = self.all;
         let ingresses = || host.ingresses.iter().map(|position| &all[*position]);
         if let Some(closing) = ingresses().find(|translated| translated.options.closes_hosts) {
