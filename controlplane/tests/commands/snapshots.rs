@@ -112,3 +112,22 @@ async fn a_restore_names_its_own_losses_and_not_those_of_the_previous_one() {
     assert!(said.contains("service-defaults second (now missing)"), "{said}");
     assert!(!said.contains("are undone"), "{said}");
 }
+
+#[tokio::test]
+async fn the_restore_of_another_clusters_snapshot_names_the_lost_acl_objects() {
+    let acl =
+        r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" default = "root" } }"#;
+    let agent = Agent::standalone(&["--hcl", acl]).await;
+    let other = Agent::standalone(&["--hcl", acl]).await;
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    done(&other, home, &["snapshot", "save", "other.snap"]);
+    done(&agent, home, &["acl", "policy", "create", "--name", "readers", "--rules", r#"operator = "read""#]);
+
+    let preview = done(&agent, home, &["snapshot", "restore", "--dry-run", "other.snap"]);
+    let report = String::from_utf8(run(&agent, home, &["snapshot", "restore", "other.snap"]).stderr).unwrap();
+    for said in [preview, report] {
+        assert!(said.contains("ACL objects are replaced or removed") && said.contains("(readers)"), "{said}");
+        assert!(!said.contains("global-management"), "{said}");
+    }
+}

@@ -172,6 +172,13 @@ pub(crate) fn notes(before: &State, after: &State) -> Vec<String> {
     if let Some(names) = revived::names(after, &unlisted_losses(before, after, &is_new)) {
         notes.push(format!("config entries are replaced or removed: {names}"));
     }
+
+    // Only the state before the restore has the names of the ACL objects that are removed.
+    let mut acl_losses = before.acl_losses(after, weft_host::now());
+    acl_losses.retain(|object| !(is_new(object) && after.has_changed_back(object)));
+    if let Some(names) = revived::names(before, &acl_losses) {
+        notes.push(format!("ACL objects are replaced or removed: {names}"));
+    }
     if let Some(names) = revived::summary(after, &|object| !is_new(object)) {
         notes.push(format!("`weft operator revived` still lists objects from an earlier recovery: {names}"));
     }

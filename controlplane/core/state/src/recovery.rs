@@ -113,6 +113,27 @@ impl State {
         self.recovery.revived.get(object) == Some(&true)
     }
 
+    /// The ACL objects of this state that `after` lacks or has with other content, except for expired tokens. Tokens come
+    /// last, because there can be very many.
+    #[must_use]
+    pub fn acl_losses(&self, after: &Self, now: Timestamp) -> Vec<Object> {
+        let is_lost = |object: &Object| match (self.token_of(object), after.token_of(object)) {
+            (Some(old), _) if old.expires.is_some_and(|expires| expires <= now) => false,
+            // Each cluster creates the same anonymous token at another time.
+            (Some(old), Some(new)) => *old != Token { created: old.created, ..new.clone() },
+            _ => !is_same(object, self, after),
+        };
+
+        let policies = self.acl.policies.keys().copied().map(Object::Policy);
+        policies
+            .chain(self.acl.roles.keys().copied().map(Object::Role))
+            .chain(self.acl.methods.keys().cloned().map(Object::AuthMethod))
+            .chain(self.acl.rules.keys().copied().map(Object::BindingRule))
+            .chain(self.acl.tokens.keys().copied().map(Object::Token))
+            .filter(is_lost)
+            .collect()
+    }
+
     /// Whether an operator has removed the datacenter with this cluster ID.
     #[must_use]
     pub fn has_forgotten(&self, cluster: &str) -> bool {

@@ -67,7 +67,9 @@ impl Restore {
         if !report.rows.is_empty() {
             output::print(&consul::text(&report))?;
         }
-        if let Some(impact) = impact.as_ref().filter(|found| found.known > 0 || report.rows.is_empty()) {
+        if let Some(impact) =
+            impact.as_ref().filter(|found| found.known > 0 || !found.notes.is_empty() || report.rows.is_empty())
+        {
             output::print(&crate::impact::text(impact))?;
         }
         if report.count(Treatment::Lost) > 0 && !self.accept_loss {

@@ -108,6 +108,27 @@ fn an_empty_cluster_takes_the_place_of_the_snapshots_cluster() {
 }
 
 #[test]
+fn a_restore_loses_the_tokens_that_its_snapshot_lacks_or_has_in_another_form() {
+    let mut world = cluster("t.consul", "first");
+    world.run(token(1, false)).unwrap();
+    world.run(token(2, false)).unwrap();
+    let own = world.state.clone();
+    world.run(token(3, false)).unwrap();
+
+    let mut other = cluster("other.consul", "other");
+    for command in [token(4, false), token(2, true), token(1, false)] {
+        other.run(command).unwrap();
+    }
+
+    for (snapshot, lost) in [(own, vec![0x1003]), (other.state, vec![0x1002, 0x1003])] {
+        let mut restored = World { state: world.state.clone() };
+        restore(&mut restored, &snapshot);
+        let expected: Vec<_> = lost.into_iter().map(Uuid::from_u128).map(Object::Token).collect();
+        assert_eq!(world.state.acl_losses(&restored.state, Timestamp(0)), expected);
+    }
+}
+
+#[test]
 fn only_a_cluster_that_was_rebuilt_later_replaces_a_known_one() {
     let mut world = primary();
     for (cluster, rebuilt, is_accepted) in
