@@ -119,7 +119,7 @@ pub(crate) fn of_service(
     transparent_sidecars: &TransparentSidecars,
 ) -> anyhow::Result<Registration> {
     let mut registration = definition.clone().into_registration(node, config.listen.sidecar_ports, true)?;
-    transparent_sidecars.apply(&StateView::new(&store.current()), &mut registration);
+    transparent_sidecars.apply(&StateView::new(&store.current()), &mut registration)?;
     StateView::new(&store.current()).settle_ports(&mut registration);
     registration.checks.iter_mut().for_each(|check| check.definition.from_file = true);
     Ok(registration)
@@ -140,7 +140,7 @@ pub(crate) fn of_valid_check(definition: &CheckBody, node: &Node, store: &Store)
 async fn update_other_sidecars(common: &Common, node: &Node) -> anyhow::Result<()> {
     let stored = StateView::new(&common.store.current()).node_services(&node.name);
     for stored in stored.iter().filter(|stored| stored.value.proxy.is_some()) {
-        while let Some(update) = sidecar_update(common, node, &stored.value.id) {
+        while let Some(update) = sidecar_update(common, node, &stored.value.id)? {
             match common.store.propose(Command::Register(Box::new(update))).await {
                 Ok(_) => break,
                 Err(ProposeError::Refused(ApplyError::Stale)) => {}
@@ -152,10 +152,10 @@ async fn update_other_sidecars(common: &Common, node: &Node) -> anyhow::Result<(
 }
 
 /// The registration that brings a stored sidecar in line with `transparent_sidecars`; `None` if it needs none.
-fn sidecar_update(common: &Common, node: &Node, id: &ServiceId) -> Option<Registration> {
+fn sidecar_update(common: &Common, node: &Node, id: &ServiceId) -> anyhow::Result<Option<Registration>> {
     let state = common.store.current();
     let view = StateView::new(&state);
-    let stored = view.own_service(&node.name, id)?;
+    let Some(stored) = view.own_service(&node.name, id) else { return Ok(None) };
 
     let cas = (state.level() >= REGISTRATION_CAS).then_some(stored.modify_index);
     let services = vec![ServiceRegistration { service: Service::clone(&stored.value), cas, ..Default::default() }];
@@ -163,8 +163,8 @@ fn sidecar_update(common: &Common, node: &Node, id: &ServiceId) -> Option<Regist
         Registration { node: node.clone(), skip_node_update: true, keep_status: true, services, checks: Vec::new() };
 
     let mut registration = former.clone();
-    common.transparent_sidecars.apply(&view, &mut registration);
-    (registration != former).then_some(registration)
+    common.transparent_sidecars.apply(&view, &mut registration)?;
+    Ok((registration != former).then_some(registration))
 }
 
 /// Registers a client agent's definitions when it starts. Returns false if its disk has no space for their changes.

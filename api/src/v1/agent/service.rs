@@ -183,7 +183,10 @@ async fn register(
         Some(first) if patched.is_none() => Some(agent.patch_locks.of(&first.service.id).read().await),
         Some(_) | None => None,
     };
-    agent.transparent_sidecars.apply(&StateView::new(&call.host.store.current()), &mut registration);
+    agent
+        .transparent_sidecars
+        .apply(&StateView::new(&call.host.store.current()), &mut registration)
+        .map_err(|error| ApiError::bad_request(error.to_string()))?;
     StateView::new(&call.host.store.current()).settle_ports(&mut registration);
 
     // A patched instance keeps the token with which it was registered, which may outlive that of the request.

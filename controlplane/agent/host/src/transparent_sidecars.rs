@@ -21,12 +21,15 @@ impl TransparentSidecars {
     }
 
     /// Gives the sidecars of a registration at this agent the defaults of the setting, or takes them back.
-    pub fn apply(&self, view: &StateView<'_>, registration: &mut Registration) {
+    ///
+    /// # Errors
+    /// The node has no outbound listener port left for a sidecar.
+    pub fn apply(&self, view: &StateView<'_>, registration: &mut Registration) -> Result<(), transparent::NoFreePort> {
         let sidecars =
             registration.services.iter_mut().map(|entry| &mut entry.service).filter(|service| service.proxy.is_some());
         if !self.is_on() {
             sidecars.for_each(transparent::remove_defaults);
-            return;
+            return Ok(());
         }
 
         let has_ipv6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
@@ -36,7 +39,8 @@ impl TransparentSidecars {
             let id = sidecar.id.clone();
             let is_used =
                 |port| own_ports.contains(&port) || view.users_of_port(node, port).any(|other| other.id != id);
-            transparent::add_defaults(sidecar, has_ipv6, &is_used);
+            transparent::add_defaults(sidecar, has_ipv6, &is_used)?;
         }
+        Ok(())
     }
 }

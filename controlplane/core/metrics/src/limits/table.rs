@@ -168,7 +168,7 @@ limits! {
     SidecarPorts "sidecar_ports" Refusal "automatic ports of sidecars"
         "a sidecar without an explicit port cannot be registered on that agent. Raise ports.sidecar_max_port",
     TransparentPorts "transparent_ports" Refusal "outbound listener ports (15001-15999) used on one node"
-        "a new transparent sidecar defaults to port 15001, which is taken. Set its OutboundListenerPort",
+        "a new transparent sidecar cannot be registered on that agent. Set its OutboundListenerPort",
     ExposedCheckPorts "exposed_check_ports" Degradation "ports on one node that expose health checks via sidecars"
         "additional checks connect directly to the application, bypassing the sidecar",
     HttpConnectionsOfClient "http_connections_of_client" Refusal "HTTP connections to one agent from one address"

@@ -1,5 +1,6 @@
 //! The agent's setting `transparent_sidecars`: what each sidecar needs on a machine that `weft transparent` manages.
 
+use crate::ServiceId;
 use crate::catalog::{ConfigKey, ProxyMode, Service, ServiceKind, TransparentProxy, is_same_setting};
 use crate::discovery_chain::digest;
 use crate::settings::{
@@ -22,13 +23,24 @@ const PORT: &str = "outbound_listener_port";
 /// The number of ports from 15001 on among which each sidecar gets one for redirected connections.
 pub const PORTS: u16 = 999;
 
+/// The node has none of the [`PORTS`] left for the sidecar with this ID.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the transparent sidecar {0} gets no outbound listener port, because ports 15001 to 15999 are all in use on its \
+     node: set proxy.transparent_proxy.outbound_listener_port to a free port"
+)]
+pub struct NoFreePort(pub ServiceId);
+
 /// Makes a sidecar transparent, unless its mode is `direct`, and gives it the settings that it lacks for that.
 /// `is_used` tells whether another service of the node has a port.
-pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16) -> bool) {
+///
+/// # Errors
+/// The sidecar needs a port, and all are in use. It is then incomplete, and must not be registered.
+pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16) -> bool) -> Result<(), NoFreePort> {
     let is_new = sidecar.kind == ServiceKind::ConnectProxy && !sidecar.meta.contains_key(DEFAULTS_META);
-    let Some(proxy) = sidecar.proxy.as_mut() else { return };
+    let Some(proxy) = sidecar.proxy.as_mut() else { return Ok(()) };
     if !is_new || proxy.mode == ProxyMode::Direct {
-        return;
+        return Ok(());
     }
 
     let mut added = Vec::new();
@@ -42,7 +54,8 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
         // The ID chooses the port, so that it stays the same, and concurrent registrations get different ones.
         let first = u16::from_str_radix(&digest(sidecar.id.as_str())[4..], 16).unwrap_or_default() % PORTS;
         let mut ports = (first..first + PORTS).map(|offset| TransparentProxy::PORT + offset % PORTS);
-        settings.outbound_listener_port = ports.find(|port| !is_used(*port)).unwrap_or_default();
+        settings.outbound_listener_port =
+            ports.find(|port| !is_used(*port)).ok_or_else(|| NoFreePort(sidecar.id.clone()))?;
         added.push(PORT);
     }
 
@@ -62,6 +75,7 @@ pub fn add_defaults(sidecar: &mut Service, has_ipv6: bool, is_used: &dyn Fn(u16)
 
     // Record what was added, so that `remove_defaults` leaves the user's own settings alone.
     sidecar.meta.insert(DEFAULTS_META.to_owned(), added.join(","));
+    Ok(())
 }
 
 /// Whether a sidecar has a setting from [`add_defaults`].
@@ -174,8 +188,8 @@ mod tests {
         let port = |sidecar: &Service| sidecar.proxy.as_ref().unwrap().transparent_proxy.as_ref().unwrap().port();
         let mut first = own.clone();
         let mut second = own.clone();
-        add_defaults(&mut first, true, &|_| false);
-        add_defaults(&mut second, true, &|other| other == port(&first));
+        add_defaults(&mut first, true, &|_| false).unwrap();
+        add_defaults(&mut second, true, &|other| other == port(&first)).unwrap();
         assert!((15001..16000).contains(&port(&first)) && port(&first) != port(&second));
         let proxy = first.proxy.clone().unwrap();
         assert!(
@@ -188,10 +202,24 @@ mod tests {
     }
 
     #[test]
+    fn a_sidecar_gets_the_last_free_port_and_then_needs_its_own() {
+        for free in [15001, 15999] {
+            let mut last = sidecar(Proxy::default());
+            add_defaults(&mut last, true, &|port| port != free).unwrap();
+            assert_eq!(last.proxy.as_ref().unwrap().transparent_proxy.as_ref().unwrap().outbound_listener_port, free);
+        }
+        assert_eq!(add_defaults(&mut sidecar(Proxy::default()), true, &|_| true), Err(NoFreePort("a".into())));
+
+        let mut explicit = Proxy::default();
+        explicit.transparent_proxy.get_or_insert_default().outbound_listener_port = 16000;
+        assert_eq!(add_defaults(&mut sidecar(explicit), true, &|_| true), Ok(()));
+    }
+
+    #[test]
     fn a_direct_sidecar_stays_direct() {
         let own = sidecar(Proxy { mode: ProxyMode::Direct, ..Proxy::default() });
         let mut same = own.clone();
-        add_defaults(&mut same, true, &|_| false);
+        add_defaults(&mut same, true, &|_| false).unwrap();
         assert_eq!(same, own);
     }
 }
