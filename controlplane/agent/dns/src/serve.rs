@@ -195,9 +195,8 @@ async fn serve_tcp(listener: TcpListener, handler: Handler) {
     let mut tasks = JoinSet::new();
     loop {
         while tasks.try_join_next().is_some() {}
-        let Ok(permit) = Arc::clone(&slots).acquire_owned().await else { return };
-        match listener.accept().await {
-            Ok((stream, _)) => {
+        match accept(&listener, &slots).await {
+            Ok((stream, permit)) => {
                 let handler = handler.clone();
                 weft_tasks::spawn_in(&mut tasks, async move {
                     // Errors of TCP connections are ignored, because clients may close a connection at any time.
@@ -211,6 +210,13 @@ async fn serve_tcp(listener: TcpListener, handler: Handler) {
             }
         }
     }
+}
+
+/// Waits for a connection, and only then for its slot, because each slot in use is reported as a connection.
+async fn accept(listener: &TcpListener, slots: &Arc<Semaphore>) -> std::io::Result<(TcpStream, OwnedSemaphorePermit)> {
+    let (stream, _) = listener.accept().await?;
+    let permit = Arc::clone(slots).acquire_owned().await.map_err(std::io::Error::other)?;
+    Ok((stream, permit))
 }
 
 async fn serve_connection(mut stream: TcpStream, handler: &Handler) -> std::io::Result<()> {
@@ -237,4 +243,24 @@ async fn read_request(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
     let mut request = vec![0; length];
     stream.read_exact(&mut request).await?;
     Ok(request)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_connection_takes_a_slot() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let slots = Arc::new(Semaphore::new(1));
+        let mut accepting = Box::pin(accept(&listener, &slots));
+        assert!(accepting.as_mut().now_or_never().is_none());
+        assert_eq!(slots.available_permits(), 1);
+
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let _accepted = accepting.await.unwrap();
+        assert_eq!(slots.available_permits(), 0);
+    }
 }
