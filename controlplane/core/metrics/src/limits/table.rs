@@ -51,11 +51,11 @@ limits! {
     StateBytes "state_bytes" Refusal "bytes of the servers' data, as written to a snapshot"
         "new snapshots are too large to restore. Delete KV keys or services",
     StateQuota "state_quota" Refusal "bytes of the servers' data, against limits.state_max_bytes"
-        "writes that add data are refused. Delete data, or raise the quota",
+        "most writes that add data are refused. Delete data, or raise the quota",
     StateQuotaForKeys "state_quota_for_keys" Refusal "bytes of all data, against 90 % of limits.state_max_bytes"
         "writes that add or enlarge KV keys are refused. Delete data, or raise the quota",
     ReplicatedBytes "replicated_bytes" Refusal "bytes that secondary datacenters copy from the primary"
-        "interrupted replication cannot resume. Delete unused ACL tokens and config entries",
+        "replication cannot start, or resume after an interruption. Delete unused ACL tokens and config entries",
     Datacenters "datacenters" Refusal "other datacenters in the federation"
         "no more datacenters can join. Remove retired ones with weft datacenter forget",
     DatacenterJoinTokens "datacenter_join_tokens" Refusal "unused tokens for joining the federation"
@@ -74,7 +74,8 @@ limits! {
         "peers refuse updates from this cluster. Rotate the root less often",
     RevocationsOfPeering "revocations_of_peering" Refusal "certificate revocations sent to or from one peer"
         "replication between the peers stops. Shorten LeafCertTTL, so that revocations expire sooner",
-    RevocationsBeforeUpgrade "revocations_before_upgrade" Refusal "revocations, while some servers are older"
+    RevocationsBeforeUpgrade "revocations_before_upgrade" Refusal
+        "certificate revocations, until all servers are upgraded"
         "no more certificates can be revoked. Upgrade all servers to lift this limit",
     Grants "grants" Refusal "grants (temporary access to a service)"
         "no more grants can be created until one expires or is revoked",
@@ -83,21 +84,21 @@ limits! {
     InvariantsOfNamespace "invariants_of_namespace" Refusal "invariants (policy assertions) in one namespace"
         "no more invariants can be created in that namespace. Put several assertions into one invariant",
     Canaries "canaries" Degradation "canary releases in progress"
-        "additional releases are refused by weft canary start, and config entries wait until their Deadline",
+        "weft canary start refuses additional releases, and new canary config entries wait until their Deadline",
     RememberedEdges "remembered_edges" Degradation "caller and destination pairs in the stored call history"
-        "new ones may not be recorded. Lower edge_retention_days",
+        "new pairs are recorded only for services that have fewer than five. Lower edge_retention_days",
     RememberedHosts "remembered_hosts" Degradation "service and egress host pairs in the stored call history"
-        "new ones may not be recorded. Lower edge_retention_days",
+        "new hosts are recorded only for services that have fewer than five. Lower edge_retention_days",
     RememberedPlainCallers "remembered_plain_callers" Degradation "plaintext callers in the stored call history"
-        "new ones may not be recorded. Lower edge_retention_days",
+        "new callers are recorded only for services that have fewer than five. Lower edge_retention_days",
     RememberedServices "remembered_services" Degradation "services in the stored call history"
-        "new ones may not be recorded. Lower edge_retention_days",
+        "additional services get no call history. Lower edge_retention_days",
     BackupJobs "backup_jobs" Degradation "backup jobs whose last result the servers track"
         "the servers stop tracking an old job when a new one reports",
 
     // Single objects that grow with the mesh.
     BytesOfEntry "bytes_of_entry" Refusal "bytes of one config entry"
-        "a write of the whole entry is refused. Shorten the entry",
+        "a request that writes a larger entry is refused. Shorten the entry",
     PermissionsOfService "permissions_of_service" Refusal "L7 permissions in the intentions to one service"
         "no more permissions can be added for that service. Combine existing ones",
     RuleBytesOfService "rule_bytes_of_service" Refusal "bytes of proxy rules built from one service's intentions"
@@ -106,20 +107,22 @@ limits! {
         "no more networks can be added for that service. Combine them into larger ranges",
     UpstreamsOfProxy "upstreams_of_proxy" Refusal "declared upstreams of one proxy"
         "a registration with more upstreams is refused. Use a transparent proxy",
-    ServicesOfMachine "services_of_machine" Refusal "services that one machine's join token lets it run"
-        "a join token that lists more services cannot be created",
-    MachinesOfGroup "machines_of_group" Refusal "machines in one group that shares a join token"
-        "additional machines wait to join. Create a token with a higher --max-machines",
+    ServicesOfMachine "services_of_machine" Refusal "services and gateways that one joined machine may run"
+        "the machine cannot be granted more services",
+    MachinesOfGroup "machines_of_group" Refusal
+        "machines in one group, against the highest --max-machines of its unexpired join tokens"
+        "additional machines are refused, and their agents keep retrying. Create a token with a higher --max-machines",
     GroupTokenHours "group_token_hours" Refusal "hours used of a machine group's last-expiring join token"
         "the token has expired and no more machines can join. Create a new token, or revoke it if the group is retired",
     GroupTokens "group_tokens" Refusal "unexpired reusable join tokens for groups of machines"
         "no more such tokens can be created. Revoke unused ones",
     RememberedOfService "remembered_of_service" Degradation
         "destinations, egress hosts or plaintext callers (each separately) in the call history of one service"
-        "new ones may not be recorded. Lower edge_retention_days",
+        "new ones are recorded without their names or addresses. Lower edge_retention_days",
     ClaimsOfNamespace "claims_of_namespace" Refusal "mesh service names claimed by one Kubernetes namespace"
         "that namespace no longer becomes the owner of new names automatically. Delete unused claims",
-    EndpointsOfService "endpoints_of_service" Degradation "endpoints without a sidecar in one Kubernetes Service"
+    EndpointsOfService "endpoints_of_service" Degradation
+        "endpoints without a sidecar in one Kubernetes Service, counted once per port"
         "additional endpoints get no calls from the mesh. Add the Service's pods to the mesh",
 
     // Each replica of the Kubernetes controller.
@@ -127,39 +130,47 @@ limits! {
         "new connections are closed, so new mesh pods may not start. Add controller replicas",
     WebhookConnectionsOfClient "webhook_connections_of_client" Degradation "Kubernetes webhook connections from one IP"
         "the controller closes new connections from that address",
-    WebhookRequests "webhook_requests" Degradation "admission reviews, or pod logins, in progress"
+    WebhookRequests "webhook_requests" Degradation
+        "admission reviews or logins (each separately) in progress on one Kubernetes controller"
         "additional requests wait. Add replicas of the Kubernetes controller",
 
     // Each server.
-    ServerConnections "server_connections" Refusal "connections to one server from the other servers"
-        "new connections are closed",
-    AgentConnections "agent_connections" Refusal "connections to one server from client agents"
+    ServerConnections "server_connections" Refusal
+        "connections to one server from other servers or still in their TLS handshake (in total or from one address)"
+        "the server closes new connections to its server port, including those of client agents",
+    AgentConnections "agent_connections" Refusal
+        "connections to one server from client agents (in total or from one address)"
         "new connections are closed. Add servers",
-    DatacenterConnections "datacenter_connections" Refusal "connections from datacenters, peers and joining machines"
-        "the server closes new connections of these kinds",
+    DatacenterConnections "datacenter_connections" Refusal
+        "connections to one server from other datacenters, peers or joining machines (in total or from one address)"
+        "the server closes new connections of that kind",
     AgentStreams "agent_streams" Refusal "open requests to a server from one client agent or remote server"
-        "additional requests wait, and the agent reconnects. Spread its API clients over more agents",
-    ForwardedRequests "forwarded_requests" Refusal "open API requests forwarded to one other datacenter"
-        "additional requests for that datacenter are refused",
+        "additional requests, including heartbeats, wait and can time out. Spread API clients over more agents",
+    ForwardedRequests "forwarded_requests" Refusal
+        "blocking queries, uploads or other API requests (each separately) being forwarded to one datacenter"
+        "the server refuses additional requests of that kind for that datacenter",
     WaitingWrites "waiting_writes" Refusal "API requests that wait until proxies have applied a change"
-        "additional requests to wait are refused",
+        "that server refuses additional requests to wait",
     Taps "taps" Degradation "open weft tap sessions (live views of requests)"
-        "new sessions are refused",
-    Edges "edges" Degradation "caller and destination pairs with calls in the last hour"
+        "that server refuses new sessions",
+    Edges "edges" Degradation "caller and destination pairs with calls in the last hour (in total or of one caller)"
         "additional pairs are missing from the servers' traffic statistics",
     EdgeSubsets "edge_subsets" Degradation "per-subset rows in the servers' traffic statistics"
         "additional service subsets get no statistics of their own",
     EdgePorts "edge_ports" Degradation "per-port rows in the servers' traffic statistics"
         "additional service ports get no statistics of their own",
-    DiagnosedClusters "diagnosed_clusters" Degradation "upstream clusters whose call results proxies report"
+    DiagnosedClusters "diagnosed_clusters" Degradation
+        "upstream clusters whose call results proxies report (in total or of one service)"
         "weft troubleshoot has no call results for additional upstreams",
-    RefusedPairs "refused_pairs" Degradation "caller and destination pairs with denied calls"
+    RefusedPairs "refused_pairs" Degradation
+        "caller and destination pairs with denied calls (in total or of one service)"
         "denied calls of additional pairs are counted without the names",
     TrialPairs "trial_pairs" Degradation "caller and destination pairs seen in one trial of a policy change"
         "the trial's report is incomplete. Try fewer changes at a time",
     RefusalSeries "refusal_series" Degradation "metric series that count denied calls"
         "additional caller and destination pairs share one series",
-    ObservedAddresses "observed_addresses" Degradation "egress hosts, or plaintext callers, seen in the last hour"
+    ObservedAddresses "observed_addresses" Degradation
+        "egress hosts or plaintext callers (each separately) seen in the last hour (in total or of one service)"
         "additional ones are counted without their names or addresses",
 
     // Each agent.
@@ -181,10 +192,11 @@ limits! {
         "the agent refuses additional log streams, such as weft monitor",
     RunningChecks "running_checks" Degradation "health checks in progress on one agent"
         "additional checks run late. Shorten the timeouts of slow checks",
-    DnsQueries "dns_queries" Refusal "UDP DNS queries that wait for a server or a recursor"
+    DnsQueries "dns_queries" Refusal
+        "UDP DNS queries that wait for a server or for a recursor (each separately)"
         "the agent drops additional queries of that kind",
     DnsConnections "dns_connections" Refusal "TCP connections to one agent's DNS port"
-        "additional connections are not served",
+        "additional connections wait until another one closes",
 
     // Each built-in proxy.
     GatewayConnections "gateway_connections" Refusal "client connections to one gateway (built-in proxy)"
@@ -193,7 +205,8 @@ limits! {
         "the built-in proxy closes new connections from that address. Raise --max-connections-per-address",
     GatewayMemory "gateway_memory" Refusal "bytes of memory for the clients of one gateway (built-in proxy)"
         "the client address that uses the most memory loses connections. Raise --max-client-memory",
-    SocketMemory "socket_memory" Degradation "bytes of one built-in proxy's socket receive buffers"
+    SocketMemory "socket_memory" Degradation
+        "bytes by which one built-in proxy's receive buffers and HTTP/2 windows have grown"
         "transfers over high-latency links slow down. Raise the proxy's memory limit",
 }
 
