@@ -28,6 +28,7 @@ mod spans;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod transfer;
 mod wait;
 
 pub(crate) use admit::Caller;
