@@ -147,7 +147,8 @@ impl Path<'_> {
     /// The matches on a host with regular expressions. There, ingress-nginx ignores `pathType`: each path is a prefix, and
     /// the longest wins. A restricted path has to cover as much, and an open one must not win more often.
     pub(super) fn beside_patterns(&self, options: &Options) -> Vec<Match> {
-        let (Some(exact), Some(_)) = (self.matching.criteria["PathExact"].as_str(), self.backend) else {
+        let exact = if self.backend.is_some() { self.matching.criteria["PathExact"].as_str() } else { None };
+        let Some(exact) = exact else {
             return vec![if options.restricts() { self.text_match() } else { self.matching.clone() }];
         };
 

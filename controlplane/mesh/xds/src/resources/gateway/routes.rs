@@ -119,7 +119,9 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
             } else {
                 route.typed_per_filter_config.extend(verify.iter().chain(&require).cloned());
             }
-            if let (Some(bytes), Action::Forward(_)) = (group.body_limit, &planned.action) {
+            if let Some(bytes) = group.body_limit
+                && matches!(planned.action, Action::Forward(_))
+            {
                 body_limit::enable(&mut route, bytes, host.is_for_built_in_proxy);
             }
             if group.translates_grpc_web {
