@@ -125,3 +125,25 @@ async fn two_of_five_servers_recover_with_new_addresses() {
     }
     cluster.servers[1].put("/v1/kv/b", "2").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn survivors_with_different_peers_refuse_each_other() {
+    let mut cluster = Cluster::formed(3).await;
+    for server in &mut cluster.servers {
+        server.terminate().await;
+    }
+    for (server, peers) in cluster.servers.iter_mut().zip([["n1", "n2"], ["n1", "n3"]]) {
+        let (code, output) = recover(server, &peers).await;
+        assert_eq!(code, 0, "{output}");
+        server.restart();
+    }
+
+    for server in &cluster.servers[..2] {
+        until_ok("the other server is refused", Duration::from_secs(30), async || {
+            let log = server.log();
+            if log.contains("recovered with different --peer lists") { Ok(()) } else { Err(log) }
+        })
+        .await;
+        assert_eq!(server.get("/v1/status/leader").await, "");
+    }
+}

@@ -19,6 +19,7 @@ use crate::log_store::{
     Durability, Recovered, ends, entry_record, log_membership, purged_record, skip_entry, vote_record,
 };
 use crate::member::Server;
+use crate::recovery_term;
 use crate::request::Request;
 use crate::snapshot::{LogBounds, SnapshotStore};
 use crate::storage::RealDisk;
@@ -69,7 +70,7 @@ pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServ
     let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
 
     // Two entries are appended: one bars the removed servers' ids from reuse, and one has the new members.
-    let [retire_id, membership_id] = log_ids(data_dir.last, data_dir.term);
+    let [retire_id, membership_id] = log_ids(data_dir.last, data_dir.term, &members);
     let retired = data_dir.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect();
     let entries = [
         Entry { log_id: retire_id, payload: EntryPayload::Normal(retire(retired, retire_id.leader_id.term)?) },
@@ -84,13 +85,14 @@ pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServ
 /// The ids of the two appended entries, in terms that the server has not seen.
 ///
 /// Raft takes two logs to be equal up to any id that they share, so survivors with different logs must choose different ids.
-/// Each entry therefore has its own term, which also depends on the term of the last entry.
-fn log_ids(last: Option<LogId>, current_term: u64) -> [LogId; 2] {
-    const DISTINCT_TERMS: u64 = 64;
+/// Each entry therefore has its own term, which also depends on the members and on the term of the last entry.
+fn log_ids(last: Option<LogId>, current_term: u64, members: &BTreeMap<u64, Server>) -> [LogId; 2] {
+    // A prime, so that terms which differ only in the checksum of an earlier recovery stay distinct.
+    const DISTINCT_TERMS: u64 = 1_000_003;
 
     let index = last.map_or(0, |last| last.index + 1);
     let last_term = last.map_or(0, |last| last.leader_id.term);
-    let unseen = (current_term + 1).next_multiple_of(2 * DISTINCT_TERMS);
+    let unseen = recovery_term::first(current_term, members);
     let term = unseen + 2 * (last_term % DISTINCT_TERMS);
     [0, 1].map(|offset| LogId::new(LeaderId::new(term + offset), index + offset))
 }
@@ -244,10 +246,12 @@ mod tests {
     #[test]
     fn survivors_with_different_logs_share_no_log_id() {
         let mut used = BTreeMap::new();
-        for term in 120..136 {
+        let members = BTreeMap::from([(1, member(1))]);
+        let recovered = [1, 2].map(|id| recovery_term::first(120, &BTreeMap::from([(id, member(id))])));
+        for term in (120..136).chain(recovered) {
             for index in 10..14 {
                 let last = LogId::new(LeaderId::new(term), index);
-                for id in (term..term + 4).flat_map(|current_term| log_ids(Some(last), current_term)) {
+                for id in (term..term + 4).flat_map(|current_term| log_ids(Some(last), current_term, &members)) {
                     assert!(id > last);
                     assert_eq!(*used.entry(id).or_insert(last), last);
                 }

@@ -26,6 +26,7 @@ use crate::core::Core;
 use crate::leader_calls;
 use crate::member_calls;
 use crate::read_index::ReadIndex;
+use crate::recovery_term;
 use crate::transport::{CallRefused, Caller, FrameStream, Inbound, Method};
 use crate::types::Types;
 use crate::wire;
@@ -119,7 +120,8 @@ fn refuse_removed(core: &Core, id: u64) -> Result<(), CallRefused> {
 }
 
 fn vote_request(core: &Core, body: &[u8]) -> Result<VoteRequest<Types>, CallRefused> {
-    let request = decode_request(body)?;
+    let request: VoteRequest<Types> = decode_request(body)?;
+    recovery_term::check(core, request.vote.leader_id.term).map_err(|why| CallRefused(why.to_owned()))?;
     core.progress.check_candidate(&request).map_err(CallRefused)?;
     Ok(request)
 }

@@ -40,6 +40,7 @@ mod progress;
 mod proposer;
 mod raft;
 mod read_index;
+mod recovery_term;
 mod request;
 mod runtime;
 mod simulation;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use openraft::raft::VoteRequest;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use weft_state::{Changes, State, Store};
 
 use crate::space::Space;
@@ -19,6 +20,8 @@ pub(crate) struct Progress {
     pub(crate) space: Arc<Space>,
     /// Notified whenever the log has grown by some hundred kilobytes.
     pub(crate) log_grown: Notify,
+    /// When this server last logged that another one was recovered with different members.
+    pub(crate) recovery_conflict_logged_at: Mutex<Option<Instant>>,
     published: Mutex<Published>,
     applied: watch::Sender<u64>,
     applied_from_log: AtomicU64,

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::core::Core;
 use crate::leader_failover::LeaderWatch;
+use crate::recovery_term;
 use crate::transport::FrameStream;
 use crate::types::Types;
 use crate::wire;
@@ -57,23 +58,22 @@ pub(super) fn serve(core: Arc<Core>, from: u64, frames: FrameStream) -> BoxStrea
 }
 
 /// Decodes the frames of the leader `from` into requests for openraft, and adds each frame to `unanswered`. The stream
-/// ends at the first broken frame, or when this server's disk is full.
+/// ends at the first broken or refused frame, or when this server's disk is full.
 fn decode_requests(
     core: &Arc<Core>,
     from: u64,
     frames: FrameStream,
     unanswered: FrameQueue,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + use<> {
-    let append_lock = Arc::clone(&core.append_lock);
-    let space = Arc::clone(&core.progress.space);
     // The stream owns the watch. When dropped, the watch checks whether the leader's process has ended, so that an
     // election can start early.
     let leader_watch = LeaderWatch::new(Arc::clone(core), from);
+    let core = Arc::clone(core);
 
     frames.scan(leader_watch, move |_leader_watch, frame| {
-        let is_disk_full = space.is_full();
+        let is_disk_full = core.progress.space.is_full();
         let unanswered = Arc::clone(&unanswered);
-        let append_lock = Arc::clone(&append_lock);
+        let core = Arc::clone(&core);
         let received_at = Instant::now();
 
         async move {
@@ -82,8 +82,10 @@ fn decode_requests(
             }
             let request = wire::decode_append(frame.ok()?);
             let request = request.inspect_err(|error| tracing::error!(%error, "cannot decode log entries")).ok()?;
+            recovery_term::check(&core, request.vote.leader_id.term).ok()?;
 
             // The lock keeps a raft snapshot from being given to openraft until this frame is answered.
+            let append_lock = Arc::clone(&core.append_lock);
             let frame = UnansweredFrame { received_at, _append_lock: append_lock.read_owned().await };
             unanswered.lock().push_back(frame);
             Some(request)

@@ -15,6 +15,7 @@ use crate::blocking::blocking;
 use crate::core::Core;
 use crate::disk::{FileReader, FileWriter, is_no_space};
 use crate::network::Header;
+use crate::recovery_term;
 use crate::snapshot::{Snapshot, SnapshotFile};
 use crate::transport::{CallRefused, FrameStream};
 use crate::types::{Types, Vote};
@@ -50,6 +51,7 @@ pub(super) fn serve(
 
 async fn receive(core: &Core, mut frames: FrameStream) -> io::Result<Bytes> {
     let header: Header = wire::decode(&next(&mut frames).await?)?;
+    recovery_term::check(core, header.vote.leader_id.term).map_err(io::Error::other)?;
     core.last_contact.record(tokio::time::Instant::now());
 
     let space = &core.progress.space;
