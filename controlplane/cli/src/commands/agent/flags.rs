@@ -19,10 +19,10 @@ pub(super) struct ConfigFlags {
     /// ID of the node, a UUID [default: generated at the first start, and kept]
     #[arg(long, value_name = "UUID")]
     node_id: Option<String>,
-    /// File with the servers' join secret, or several, one per line: the agent sends the first and accepts all
+    /// File with the servers' join secret, or several, one per line: the agent uses the first and accepts all
     #[arg(long, value_name = "FILE")]
     encrypt_file: Option<PathBuf>,
-    /// Maximum pause between two attempts to join [default: 10s]
+    /// Maximum pause between a server's attempts to join [default: 10s]
     #[arg(long, value_name = "DURATION")]
     retry_interval: Option<String>,
     /// Format of the configuration files, regardless of their extension
@@ -43,7 +43,7 @@ pub(super) struct ConfigFlags {
     /// Start a new log file after this time [default: 24h]
     #[arg(long, value_name = "DURATION")]
     log_rotate_duration: Option<String>,
-    /// Number of old log files to keep; -1 keeps none, 0 keeps all [default: 0]
+    /// Number of old log files to keep; -1 keeps none, 0 keeps all [default: all, unless the cluster limits their size]
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     log_rotate_max_files: Option<i64>,
     /// File to write the process ID to

@@ -48,10 +48,10 @@ pub(crate) struct Agent {
     /// Name of the datacenter [default: dc1]
     #[arg(long, value_name = "NAME")]
     datacenter: Option<String>,
-    /// Address to listen on for other servers
+    /// Address to listen on for other agents
     #[arg(long, value_name = "IP")]
     bind: Option<String>,
-    /// Address at which other agents reach this one [default: that of --bind]
+    /// Address at which other agents reach this one [default: that of --bind, or of the default route]
     #[arg(long, value_name = "IP")]
     advertise: Option<String>,
     /// Address to listen on for HTTP, gRPC and DNS; several are separated by spaces [default: 127.0.0.1]
@@ -81,7 +81,7 @@ pub(crate) struct Agent {
     /// DNS server for names in other domains; may be given several times
     #[arg(long, value_name = "IP[:PORT]")]
     recursor: Vec<String>,
-    /// Port to listen on for other servers [default: 8300]
+    /// Port on which a server listens for other agents [default: 8300]
     #[arg(long, value_name = "PORT")]
     server_port: Option<i64>,
     /// Configuration file: .json, .hcl or .toml; may be given several times
@@ -111,7 +111,7 @@ pub(crate) struct Agent {
     /// Write log lines as JSON
     #[arg(long)]
     log_json: bool,
-    /// Action if no intention matches, in a new cluster: allow or deny [default: allow]
+    /// Action if no intention matches, in a new cluster: allow or deny [default: the default ACL policy, or allow]
     #[arg(long, value_name = "POLICY")]
     default_intention_policy: Option<String>,
     #[command(flatten)]
