@@ -64,7 +64,7 @@ codes! {
     BrokenInvariant,
     /// A config entry or an upstream names a service that is not registered.
     UnknownService,
-    /// An upstream or a route leads to a service that has no sidecar.
+    /// An upstream or a route leads to a service that has no sidecar, mesh-native instance or terminating gateway.
     NotInMesh,
     /// A route, split or failover leads to a subset that has no instances.
     EmptySubset,
@@ -76,7 +76,8 @@ codes! {
     ProtocolMismatch,
     /// Two sidecars on a node listen on the same address and port, or a proxy uses an application's port.
     PortClash,
-    /// Proxies ignore or replace a setting, and report this in a [notice](xds.md#notices).
+    /// A setting is [ignored or replaced](xds.md#notices), or a regular expression contains non-ASCII characters, which
+    /// proxies do not match.
     IgnoredSetting,
     /// A [canary](../canaries.md) was promoted, but the resolver or splitter still names the previous version.
     UnwrittenPromotion,
@@ -87,10 +88,11 @@ codes! {
     ChangedByUpgrade,
     /// A route, split, redirect or failover sends a caller to a service whose intentions deny that caller.
     RefusedRoute,
-    /// A caller uses a TCP port, but its intention has HTTP permissions or requires a JWT.
+    /// A caller uses a TCP port, but its intention has HTTP permissions or requires a JWT, so all its connections are
+    /// denied.
     PermissionsOnTcp,
-    /// [Clients without a certificate](intentions.md#calls-without-tls) can reach a service, and so bypass its
-    /// intentions.
+    /// A config entry lets [clients without a certificate](intentions.md#calls-without-tls) bypass a service's
+    /// intentions, through permissive mutual TLS or an exposed path.
     OpenService,
     /// An intention's [source network](intentions.md#source-networks) opens all ports to everybody, contains mesh
     /// nodes, or bypasses JWTs, authorization, extensions or rate limits.
@@ -102,9 +104,10 @@ codes! {
     Unreachable,
     /// An intention allows a cluster peer to call a service that is not exported to that peer.
     NotExported,
-    /// An intention or export names a cluster peer that does not exist.
+    /// An intention or export names a cluster peer that does not exist. Federated datacenters skip this check.
     UnknownPeer,
-    /// Service names were not checked, because another datacenter did not list all its services.
+    /// Service names were not checked, because another datacenter did not answer, or the token may not read all its
+    /// services.
     NotChecked,
     /// In an upgraded cluster, an application [sees 127.0.0.1](caller-address.md) as the address of every caller.
     LocalhostCaller,
@@ -118,8 +121,8 @@ codes! {
     /// In an upgraded cluster with 50 services or more, transparent proxies receive [all
     /// destinations](transparent-proxy.md#destinations-on-demand) instead of those that they call.
     AllDestinations,
-    /// An upgraded cluster has more than 2,000 proxies, but their [report interval](observability.md#reports) is not
-    /// `auto`.
+    /// An upgraded cluster has more than 2,000 proxies and sets no [report interval](observability.md#reports), so each
+    /// proxy reports every five seconds.
     FrequentReports,
     /// A setting [disables a protection](settings.md#protections), such as certificate revocation.
     ProtectionOff,
