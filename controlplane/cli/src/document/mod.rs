@@ -1,6 +1,7 @@
 //! Documents that commands read, in JSON, HCL or TOML, from a file or from standard input (`-`).
 
 pub(crate) mod entries;
+#[cfg(feature = "k8s")]
 pub(crate) mod manifests;
 pub(crate) mod render;
 mod yaml;
