@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 targets=("$@")
-[ $# -gt 0 ] || targets=(request answer body frames headers client_hello proxy_header)
+[ $# -gt 0 ] || targets=(request answer body frames headers client_hello proxy_header certificate_path)
 built=$CARGO_TARGET_DIR/fuzz
 tool=$(scripts/cargo-tool.sh cargo-fuzz)
 
