@@ -110,10 +110,16 @@ fn path_matches(http: &HttpPermission, denies: bool, guard: bool, path: &str) ->
     let criterion =
         [(Form::Exact, &http.path_exact), (Form::Prefix, &http.path_prefix), (Form::Regex, &http.path_regex)];
     let Some((form, wanted)) = criterion.into_iter().find(|(_, wanted)| !wanted.is_empty()) else { return true };
-    if guard && !PLAIN.as_ref().is_some_and(|plain| plain.is_match(path.as_bytes())) {
+    if guard && !is_plain_path(path) {
         return denies;
     }
     fits(form, wanted, false, path.as_bytes()).unwrap_or(denies)
+}
+
+/// Whether every application interprets a normalized path alike.
+#[must_use]
+pub fn is_plain_path(path: &str) -> bool {
+    PLAIN.as_ref().is_some_and(|plain| plain.is_match(path.as_bytes()))
 }
 
 /// Whether a request meets a header condition. In doubt, it meets that of a permission that denies, and no other.

@@ -42,7 +42,7 @@ use crate::{Notice, trust};
 
 pub use compile::compile;
 pub(crate) use condition::plain_path;
-pub use decide::{decide, verdict};
+pub use decide::{decide, is_plain_path, verdict};
 pub use denial::{DEFAULT_RULE, Denial, split_revision};
 pub use evaluate::{evaluate, evaluate_denials};
 pub use expr::Expr;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use weft_mesh::authz::space::Policy;
-use weft_mesh::authz::{ListedRule, Verdict};
+use weft_mesh::authz::{ListedRule, Verdict, is_plain_path};
 use weft_mesh::call::{Decision, Guard};
 use weft_mesh::request::Request;
 use weft_model::acl::{AccessLevel, permission};
@@ -29,6 +29,10 @@ const WHOLE_PATH_MAX: usize = 252;
 /// The number of sources of an entry that are checked for a misspelling of the caller.
 const SOURCES_MAX: usize = 100;
 
+/// The advice for a path that no `PathExact` can allow.
+const AMBIGUOUS_PATH: &str = "The path is ambiguous, so no permission with a path can allow it. Send it without doubled or \
+    encoded slashes, semicolons, control characters and malformed encodings, or allow the call by a rule without a path.";
+
 /// Reports the decision of the intentions about the calls of a leg.
 pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Option<Step> {
     let from = case.question.from;
@@ -42,7 +46,11 @@ pub(super) fn of_leg(case: &Case<'_>, leg: &Leg) -> Option<Step> {
     let verdict = &decision.rule.verdict;
     Some(match verdict.action {
         Action::Allow => Step::passed(format!("{from} may call {service}, by {}", rule(case, service, verdict))),
-        Action::Deny => refused(case, target, verdict, leg.call.request.as_ref()),
+        Action::Deny => {
+            let received =
+                leg.call.request.as_ref().map(|sent| Request { path: case.normalized(&sent.path), ..sent.clone() });
+            refused(case, target, verdict, received.as_ref())
+        }
     })
 }
 
@@ -57,14 +65,15 @@ fn rule(case: &Case<'_>, service: &ServiceName, verdict: &Verdict) -> String {
 pub(super) fn of_refusal(case: &Case<'_>, target: &Target, refusal: &Refusal) -> Option<Step> {
     let from = case.question.from;
     let line = refusal.request.clone()?;
-    let request = Request { method: line.method, path: line.path, ..Request::default() };
+    // The sidecar may have normalized paths differently when it refused this one.
+    let request = Request { method: line.method, path: case.normalized(&line.path), ..Request::default() };
     let verdict = case.guard(&target.service).written(&case.caller(), Protocol::Http).verdict(Some(&request));
     if verdict.action != Action::Deny {
         return None;
     }
 
     // A fix needs the exact method and path.
-    let is_exact = request.method != "OTHER" && request.path.len() <= WHOLE_PATH_MAX;
+    let is_exact = request.method != "OTHER" && line.path.len() <= WHOLE_PATH_MAX;
     if !shows_path(case, refusal) || !is_exact {
         let message =
             format!("{} has refused a request of {from}, by {}", target.service, rule(case, &target.service, &verdict));
@@ -104,7 +113,7 @@ pub(super) fn last_refusal(case: &Case<'_>) -> Option<Step> {
     )))
 }
 
-/// Explains why the intentions refuse a call, and proposes a fix.
+/// Explains why the intentions refuse a call, and proposes a fix. The path of `request` is normalized.
 fn refused(case: &Case<'_>, target: &Target, verdict: &Verdict, request: Option<&Request>) -> Step {
     let Question { from, to, .. } = case.question;
     let service = &target.service;
@@ -140,6 +149,9 @@ fn refused(case: &Case<'_>, target: &Target, verdict: &Verdict, request: Option<
     }
 
     let step = Step::failed(Cause::Intention, message, origin(case, verdict));
+    if request.is_some_and(|request| !is_plain_path(request.bare_path())) && case.guard(service).guard_paths {
+        return step.advising(AMBIGUOUS_PATH);
+    }
     propose_intention(case, step, service, &matching, request)
 }
 
@@ -411,4 +423,99 @@ fn former_intention(case: &Case<'_>, service: &ServiceName) -> Option<Intention>
 
 fn permissions_of(intention: Intention) -> Option<Vec<Permission>> {
     if let Rule::Permissions(permissions) = intention.rule { Some(permissions) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use weft_mesh::{Mesh, Scope};
+    use weft_model::config_entry::ConfigEntry;
+    use weft_model::{Command, Envelope, RequestId, Timestamp};
+    use weft_state::{State, apply};
+
+    use super::*;
+    use crate::diagnosis::Observations;
+    use crate::explain::answer;
+    use crate::observed::{RefusedPair, ReportingProxy, RequestLine};
+
+    fn intentions() -> Value {
+        let permissions = json!([{"Action": "allow", "HTTP": {"PathPrefix": "/open"}}]);
+        json!({"Kind": "service-intentions", "Name": "api", "Sources": [{"Name": "web", "Permissions": permissions}]})
+    }
+
+    fn with_entry(state: &State, entry: Value) -> State {
+        let index = state.index() + 1;
+        let command = Command::ConfigUpsert { entry: ConfigEntry::decode(entry).unwrap().into(), cas: None };
+        let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, index, Timestamp(0), command);
+        let applied = apply(state, index, &envelope);
+        applied.reply.unwrap();
+        applied.state
+    }
+
+    /// The steps for a question about a path, and for a reported refusal of it.
+    fn steps(path: &str, merges_slashes: bool) -> [Option<Step>; 2] {
+        let entries = [
+            json!({"Kind": "mesh", "HTTP": {"Incoming": {"RequestNormalization": {"MergeSlashes": merges_slashes}}}}),
+            json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}),
+            intentions(),
+        ];
+        let state = entries.into_iter().fold(State::default(), |state, entry| with_entry(&state, entry));
+        let view = StateView::new(&state);
+        let default_policy = DefaultPolicy::Deny;
+        let mesh =
+            Mesh::new(Scope { datacenter: "dc1".into(), default_policy, unsealer: None, dns_domains: Vec::new() });
+
+        let [from, to] = ["web", "api"].map(ServiceName::from);
+        let request = Request { method: "GET".to_owned(), path: path.to_owned(), ..Request::default() };
+        let question = Question { request: Some(&request), ..Question::new(&from, &to) };
+        let explanation = answer(&mesh, &view, question);
+        let case = Case {
+            mesh: &mesh,
+            view: &view,
+            question,
+            explanation: &explanation,
+            proxy: None,
+            end: None,
+            seen: &Observations::default(),
+            allows: &|_| true,
+            shown: |_| intentions(),
+            hides_routes: false,
+        };
+
+        let refusal = Refusal {
+            time: Timestamp(0),
+            pair: RefusedPair { to: to.clone(), from: Some(from.clone()), peer: None, rule: "default".to_owned() },
+            revision: None,
+            address: String::new(),
+            proxy: ReportingProxy { node: "n1".into(), id: "api-sidecar-proxy".to_owned() },
+            request: Some(RequestLine { method: "GET".to_owned(), path: path.to_owned() }),
+        };
+        let leg = explanation.legs().next().unwrap();
+        [of_leg(&case, leg), of_refusal(&case, &leg.call.target, &refusal)]
+    }
+
+    #[test]
+    fn a_fix_names_the_normalized_path() {
+        for path in ["/a/b", "/a//b", "/a/./b", "/x/../a/b", "/%61/b", "/a\\b"] {
+            for step in steps(path, true).map(Option::unwrap) {
+                assert!(step.commands.concat().contains(r#""PathExact":"/a/b""#), "{path}: {:?}", step.advice);
+            }
+        }
+    }
+
+    #[test]
+    fn an_ambiguous_path_gets_no_command() {
+        for path in ["/open//b", "/open;b", "/open%2Fb"] {
+            for step in steps(path, false).map(Option::unwrap) {
+                assert!(step.commands.is_empty(), "{path}");
+                assert!(step.advice.unwrap().contains(AMBIGUOUS_PATH), "{path}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_refusal_is_obsolete_once_its_normalized_path_is_allowed() {
+        let [_, reported] = steps("/open//b", true);
+        assert!(reported.is_none());
+    }
 }

@@ -183,13 +183,13 @@ fn applying_limits(case: &Case<'_>, limits: &RateLimits) -> Vec<String> {
     }
     places.extend(["InstanceLevel", "Shared"].map(str::to_owned));
 
-    let path = case.question.request.map(|request| request.bare_path());
+    let path = case.question.request.map(|request| case.normalized(request.bare_path()));
     if let Some(instance_level) = &limits.instance_level {
         for (at, route) in instance_level.routes.iter().enumerate() {
             let matches = |path: &str| {
                 path.starts_with(&route.path_prefix) && (route.path_exact.is_empty() || route.path_exact == path)
             };
-            if path.is_none_or(matches) {
+            if path.as_deref().is_none_or(matches) {
                 places.push(format!("InstanceLevel/Routes/{at}"));
             }
         }

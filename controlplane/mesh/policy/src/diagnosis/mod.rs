@@ -37,6 +37,7 @@ use weft_model::config_entry::Kind;
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
 use weft_model::{ServiceName, Timestamp};
+use weft_names::path::{NormalizedPath, normalize};
 use weft_state::{Instance, StateView};
 
 use crate::diagnosis::report::{Cause, Diagnosis, Step, StepStatus, Verdict};
@@ -167,8 +168,9 @@ fn recent_refusal<'a>(case: &Case<'a>) -> Option<&'a Refusal> {
 
     case.seen.refusals.iter().find(|refusal| {
         let is_current = case.seen.now.since(refusal.time) < REFUSAL_RECENT && changed_at < Some(refusal.time);
-        let has_same_path =
-            request.zip(refusal.request.as_ref()).is_none_or(|(asked, line)| asked.bare_path() == line.path);
+        let has_same_path = request
+            .zip(refusal.request.as_ref())
+            .is_none_or(|(asked, line)| case.normalized(asked.bare_path()) == case.normalized(&line.path));
         refusal.pair.to == *to && is_current && has_same_path
     })
 }
@@ -227,6 +229,15 @@ impl<'a> Case<'a> {
 
     fn guard(&self, service: &ServiceName) -> Rc<Guard> {
         CallView::of(self.mesh, self.view, self.question.now).guard(service)
+    }
+
+    /// A path as the rules of gateways and called sidecars see it now. One that they reject or redirect stays as it is.
+    fn normalized(&self, path: &str) -> String {
+        let rules = self.mesh.settings(self.view).value.http.of_paths();
+        match normalize(path, rules) {
+            Ok(NormalizedPath::Path(normalized)) => normalized.into_owned(),
+            Ok(NormalizedPath::Redirect(_)) | Err(_) => path.to_owned(),
+        }
     }
 
     /// One leg for each target that gets calls.

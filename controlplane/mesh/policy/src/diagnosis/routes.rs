@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use weft_mesh::Mesh;
 use weft_mesh::routing::Criteria;
+use weft_model::catalog::ServiceKind;
 use weft_model::config_entry::{Kind, ServiceRouter};
 use weft_model::decode::spelling_hint;
 use weft_model::discovery_chain::Target;
@@ -131,7 +132,11 @@ fn reply(case: &Case<'_>, route: &Route) -> Option<Step> {
             case.changed(step.advising("Remove the route."), &written, Value::Null)
         }
         (Some(written), Some(request)) => {
-            let only = json!({"PathExact": request.bare_path(), "Methods": [request.method], "Callers": [caller::reference(case, from)]});
+            // Only gateways normalize a path before they route.
+            let is_gateway = case.callers().iter().any(|proxy| proxy.service.value.kind != ServiceKind::ConnectProxy);
+            let path = if is_gateway { case.normalized(request.bare_path()) } else { request.bare_path().to_owned() };
+            let only =
+                json!({"PathExact": path, "Methods": [request.method], "Callers": [caller::reference(case, from)]});
             let step = step.advising("If this request should pass, put a route for it before that one.");
             case.with_fix(step, written.document, &Patch::insert(written.pointer, json!({"Match": {"HTTP": only}})))
         }

@@ -128,6 +128,8 @@ fn call_again(case: &Case<'_>) -> String {
 fn rules_changed(case: &Case<'_>, target: &Target) -> u64 {
     let mut topics =
         vec![Topic::Intentions(target.service.clone()), Topic::Intentions("*".into()), Topic::DefaultPolicy];
+    // The `mesh` entry decides which path the intentions see.
+    topics.push(Topic::ConfigEntry(Kind::Mesh, "mesh".to_owned()));
     if let Some(field) = filters::authorizer(case, target)
         && let Some(authorizer) = field.value.as_str()
     {
