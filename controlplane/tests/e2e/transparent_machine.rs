@@ -328,7 +328,7 @@ impl Machine {
         }
         assert_eq!(call(DB, "10.78.0.2:6379").await, "10.78.0.1");
         until_answered(API, "[fd78::1]:5432", "fd78::1").await;
-        // Such a proxy passes the calls to the instances of a denied service on in plain text.
+        // A proxy with all destinations also refuses the calls to the instances of a denied service.
         set_defaults(&self.agent, "strict", &json!({ "transparent_destinations": "all" })).await;
         until("the proxy of blog has all destinations", 10 * SECOND, async || {
             let line =

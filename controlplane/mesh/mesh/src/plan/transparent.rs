@@ -430,12 +430,13 @@ impl TransparentListener {
 
         let mut instances = services.instances.clone();
         for destination in &services.local {
-            let is_callable = self.add_local_service(plan, context, &access, destination);
-            if !is_callable || !services.are_all {
+            let is_service = self.add_local_service(plan, context, &access, destination);
+            if !is_service || !services.are_all {
                 continue;
             }
 
             // A proxy with all destinations does not ask for the addresses of instances, so it needs all of them.
+            // That includes those of denied services, whose calls would otherwise leave as egress.
             let name = &destination.name;
             if destination.is_dialed_directly
                 || is_dialed_directly(view, name)
@@ -480,8 +481,8 @@ impl TransparentListener {
         }
     }
 
-    /// Forwards or denies the calls to the virtual IPs of a service in this cluster. Returns false if intentions allow
-    /// neither the service nor a target of its chain, or if the name only stands for the `Ports` of a resolver.
+    /// Forwards or denies the calls to the virtual IPs of a service in this cluster. Returns false if the name
+    /// only stands for the `Ports` of a resolver.
     fn add_local_service(
         &mut self,
         plan: &mut Plan,
@@ -504,7 +505,7 @@ impl TransparentListener {
 
         if !access.reaches(name) {
             self.deny_service(access, &destination);
-            return false;
+            return true;
         }
 
         // Each named port has an upstream of its own. All other port numbers lead to the default port.

@@ -122,6 +122,27 @@ fn proxies_of_an_upgraded_cluster_get_all_destinations_until_a_setting_says_othe
 }
 
 #[test]
+fn the_address_of_a_denied_instance_is_never_egress() {
+    let run = |state: State, command| step(&state, state.index() + 1, command).0;
+    let address = IpAddr::from([10, 5, 0, 5]);
+    let asked = Asked::from([address]);
+
+    for proxy in
+        [json!({ "Config": { "direct_calls": true } }), json!({ "TransparentProxy": { "DialedDirectly": true } })]
+    {
+        let fields = json!({ "Address": "10.5.0.5", "Connect": { "SidecarService": { "Proxy": proxy } } });
+        let setup = [register("db", "10.0.0.2", &fields), intend("s0", "db", "deny")];
+        let state = setup.into_iter().fold(mesh(1, true), run);
+        for form in FORMS {
+            for asked in [Some(&asked), None] {
+                let chain = chains(&state, form, asked).remove(&(address, 80));
+                assert_eq!(chain, Some(TransparentChain::DeniedConnections), "{proxy} {form:?} {asked:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_reported_address_leads_only_to_itself_and_yields_to_stronger_claims() {
     const FLOATING: &str = "10.5.0.5";
     let run = |state: State, command| step(&state, state.index() + 1, command).0;
