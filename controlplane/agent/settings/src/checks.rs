@@ -32,6 +32,7 @@ pub enum Scripts {
 /// `enable_agent_tls_for_checks`: the agent's certificate files, which health checks over TLS use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Certificates {
+    /// The file or directory of CA certificates.
     pub ca: Option<PathBuf>,
     /// The client certificate and its key, for health checks over TLS.
     pub own: Option<(PathBuf, PathBuf)>,

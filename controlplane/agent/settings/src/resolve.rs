@@ -267,7 +267,7 @@ fn checks(draft: &Draft) -> checks::CheckSettings {
     let mut settings = checks::CheckSettings { scripts, ..draft.checks.clone() };
     if draft.agent_tls_for_checks {
         let own = draft.tls.cert.clone().zip(draft.tls.key.clone());
-        settings.certificates = Certificates { ca: draft.tls.ca.clone(), own };
+        settings.certificates = Certificates { ca: tls::authorities(&draft.tls), own };
     }
     settings
 }

@@ -46,6 +46,17 @@ fn only_an_unset_number_of_log_files_is_left_to_the_cluster() {
 }
 
 #[test]
+fn checks_with_agent_tls_trust_ca_file_or_else_ca_path() {
+    let trusted = |more: &str| {
+        let text = format!("cert_file = \"/cert\"\nkey_file = \"/key\"\nca_path = \"/cas\"\n{more}");
+        load_files(&[("a.hcl", text.as_str())], dev()).unwrap().checks.certificates.ca
+    };
+    assert_eq!(trusted(""), None);
+    assert_eq!(trusted("enable_agent_tls_for_checks = true"), Some("/cas".into()));
+    assert_eq!(trusted("enable_agent_tls_for_checks = true\nca_file = \"/ca\""), Some("/ca".into()));
+}
+
+#[test]
 fn dev_needs_no_other_flag() {
     let config = load(&dev()).unwrap();
     assert!(config.dev && config.data_dir.is_none());

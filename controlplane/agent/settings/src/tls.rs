@@ -187,7 +187,7 @@ pub(super) fn servers_of(draft: &Draft) -> Option<PathBuf> {
 }
 
 /// The CA certificates of a `tls` block. As in Consul, `ca_file` takes precedence over `ca_path`.
-fn authorities(tls: &TlsDraft) -> Option<PathBuf> {
+pub(super) fn authorities(tls: &TlsDraft) -> Option<PathBuf> {
     pick(&tls.ca, &tls.ca_path)
 }
 
