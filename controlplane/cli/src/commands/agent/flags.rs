@@ -22,7 +22,7 @@ pub(super) struct ConfigFlags {
     /// File with the servers' join secret, or several, one per line: the agent uses the first and accepts all
     #[arg(long, value_name = "FILE")]
     encrypt_file: Option<PathBuf>,
-    /// Maximum pause between a server's attempts to join [default: 10s]
+    /// Maximum pause between two attempts to join [default: 10s]
     #[arg(long, value_name = "DURATION")]
     retry_interval: Option<String>,
     /// Format of the configuration files, regardless of their extension

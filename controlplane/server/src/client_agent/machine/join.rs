@@ -43,6 +43,11 @@ pub(super) async fn credentials(config: &Config, machine: &MachineConfig) -> any
     }
 }
 
+/// The pauses between attempts to join, which `retry_interval` can only shorten.
+fn join_backoff(retry_interval: Duration) -> Backoff {
+    Backoff::new(RETRY.0, RETRY.1.min(retry_interval))
+}
+
 /// Joins the cluster with a join token, and saves the machine's new credentials.
 async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) -> anyhow::Result<Credentials> {
     let pending_file = machine.data_dir.join(PENDING_FILE);
@@ -67,7 +72,7 @@ async fn join(config: &Config, machine: &MachineConfig, token: &MachineToken) ->
     let servers = servers(config, token, &credentials, defined_services(config), Some("a server of the join token"))?;
     files::save(&pending_file, &credentials)?;
 
-    let mut backoff = Backoff::new(RETRY.0, RETRY.1);
+    let mut backoff = join_backoff(config.cluster.retry_interval);
     let mut may_have_joined = false;
     while let Err(error) = servers.connection().await {
         let is_refused = matches!(error, RequestError::Refused(StatusCode::FORBIDDEN, _));
@@ -158,5 +163,16 @@ impl Greeting for TokenGreeting {
             connection.ask(JOIN, &join, &Secret::default(), ANSWER_MAX).await.map(|()| BTreeSet::new())
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_interval_only_shortens_the_pauses() {
+        let longest = |seconds| join_backoff(Duration::from_secs(seconds)).pause_after(20, 1.0);
+        assert_eq!([1, 10, 30].map(longest), [1, 5, 5].map(Duration::from_secs));
     }
 }
