@@ -25,7 +25,7 @@ pub(crate) struct Nodes {
     /// Show full IDs, tagged addresses and metadata
     #[arg(long)]
     detailed: bool,
-    /// List only nodes that match this filter expression
+    /// List only nodes that match this filter expression; with --service, it applies to the instances
     #[arg(long, value_name = "EXPRESSION")]
     filter: Option<String>,
     /// Sort nodes by round trip time to this node

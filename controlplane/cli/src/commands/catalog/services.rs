@@ -27,7 +27,7 @@ pub(crate) struct Services {
     /// List only services on the node with this ID or name
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
-    /// List only services on nodes with this metadata; may be given several times
+    /// Without --node: list only services on nodes with this metadata; may be given several times
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_value::parse)]
     node_meta: Vec<(String, String)>,
     #[command(flatten)]

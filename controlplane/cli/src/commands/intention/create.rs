@@ -43,7 +43,7 @@ pub(crate) struct Create {
     /// Deny connections
     #[arg(long, conflicts_with_all = ["duration", "network"])]
     deny: bool,
-    /// Read intentions from files, in JSON or HCL
+    /// Read intentions from files, in JSON or HCL, and ignore --allow, --deny, --meta and --description
     #[arg(long, conflicts_with_all = ["duration", "network"])]
     file: bool,
     /// Metadata of the intention; may be given several times

@@ -20,7 +20,7 @@ pub(super) struct NetworkFlags {
     /// Take SRC as the IP address or CIDR block of callers without a proxy
     #[arg(long)]
     pub(super) network: bool,
-    /// Port of the application that the network may call [default: all its ports]
+    /// Port of the application that the network may call [default: the intention for all ports]
     #[arg(long, value_name = "NUMBER", requires = "network")]
     port: Option<NonZeroU16>,
 }

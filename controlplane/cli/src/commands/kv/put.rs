@@ -42,7 +42,7 @@ pub(crate) struct Put {
     /// Expected ModifyIndex for --cas; 0 means that the key must not exist
     #[arg(long, value_name = "INDEX")]
     modify_index: Option<u64>,
-    /// Release the key's lock, which --session holds
+    /// Release the key's lock, which --session holds; this also writes DATA, or else an empty value
     #[arg(long)]
     release: bool,
     /// ID of the session for --acquire and --release
