@@ -43,7 +43,7 @@ pub(crate) struct Create {
     /// Deny connections
     #[arg(long, conflicts_with_all = ["duration", "network"])]
     deny: bool,
-    /// Read intentions from files, in JSON or HCL, and ignore --allow, --deny, --meta and --description
+    /// Read intentions from files, in JSON or HCL; their action, metadata and description come from the files
     #[arg(long, conflicts_with_all = ["duration", "network"])]
     file: bool,
     /// Metadata of the intention; may be given several times
@@ -86,6 +86,14 @@ impl Create {
         } else {
             vec![(String::new(), self.described(client.namespace())?)]
         };
+        if self.deny
+            && let Some((origin, _)) = intentions.iter().find(|(_, intention)| intention["Action"] != "deny")
+        {
+            return Err(Failure::new(format!(
+                "Error: --deny contradicts an intention{origin}, whose Action is not deny"
+            )));
+        }
+
         for (origin, intention) in intentions {
             let line = show::line(&shown(&intention));
             let created = create(&client, intention, self.replace).await;
