@@ -339,7 +339,12 @@ impl Machine {
         .await;
         assert_eq!(call(BLOG, "10.78.0.1:5432").await, "");
         until_answered(API, "10.78.0.1:5432", "10.78.0.1").await;
+
+        // Without direct calls, the sidecar passes the call on in plaintext, which a strict service refuses.
+        set_defaults(&self.agent, "strict", &json!({ "transparent_destinations": "all", "direct_calls": false })).await;
+        until_answered(API, "10.78.0.1:5432", "").await;
         set_defaults(&self.agent, "strict", &json!({})).await;
+        until_answered(API, "10.78.0.1:5432", "10.78.0.1").await;
         assert_eq!(call(NOBODY, "127.0.0.1:5432").await, "127.0.0.1");
     }
 
