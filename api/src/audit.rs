@@ -29,8 +29,7 @@ pub(crate) fn begin(host: &Arc<Host>, route: &Route, query: &Query, sender: &Sen
         return Trail::default();
     }
 
-    let has_dry_run = || route.params.iter().any(|parameter| parameter.name == "dry-run");
-    let is_dry_run = matches!(query.flag("dry-run"), Ok(true)) && has_dry_run();
+    let is_dry_run = matches!(query.flag("dry-run"), Ok(true)) && route.has_parameter("dry-run");
     let record = Record {
         kind: if is_dry_run { Audit::Read } else { route.audit },
         actor: actor(request),

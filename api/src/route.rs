@@ -450,6 +450,10 @@ impl Route {
         Some(if is_dry_run { Queue::DryRuns } else { Queue::Documents })
     }
 
+    pub(crate) fn has_parameter(&self, name: &str) -> bool {
+        self.params.iter().any(|parameter| parameter.name == name)
+    }
+
     pub(crate) const fn statuses(self, statuses: &'static [u16]) -> Self {
         Self { statuses, ..self }
     }

@@ -21,6 +21,7 @@ use tower_http::compression::predicate::{DefaultPredicate, NotForContentType, Pr
 use tracing::error;
 use uuid::Uuid;
 use weft_host::Host;
+use weft_host::audit::Audit;
 use weft_host::forwarded::{Caller, OnBehalf};
 use weft_host::http_settings::RequestLimits;
 use weft_host::metrics::ApiMetrics;
@@ -306,6 +307,23 @@ fn request_id(headers: &HeaderMap) -> Result<Option<Uuid>, ApiError> {
     })
 }
 
+/// Refuses a write with `?dry-run` or `?trial` on a route without that parameter: its sender expects that nothing changes.
+fn refuse_unsupported_preview(route: &Route, call: &ApiCall) -> Result<(), ApiError> {
+    if route.verb == Verb::Get || route.audit == Audit::Read || route.has_parameter("trial") {
+        return Ok(());
+    }
+
+    let parameter = if call.query.has("trial") {
+        "trial"
+    } else if call.flag("dry-run")? && !route.has_parameter("dry-run") {
+        "dry-run"
+    } else {
+        return Ok(());
+    };
+    let message = format!("Invalid ?{parameter}: this endpoint does not support it, and nothing was written");
+    Err(ApiError::bad_request(message).field(parameter))
+}
+
 /// What `handle` has already read from the head of a request.
 struct Parsed {
     query: Query,
@@ -347,6 +365,8 @@ async fn run(
         let limit = body::Limit { bytes: route.body_max.bytes(&call.host.agent.limits), patience: BODY_PATIENCE };
         call.body = body::read(content, declared_length(&head.headers), limit).await?;
     }
+    refuse_unsupported_preview(route, &call)?;
+
     // `handle` has already forwarded what it could by `?dc`, so reject any other datacenter than this one.
     if datacenter::applies(route) {
         call.check_datacenter(call.query.text("dc"))?;

@@ -117,3 +117,20 @@ async fn a_conflict_between_entries_names_the_field_of_the_written_one() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_write_that_cannot_be_previewed_is_refused_instead_of_carried_out() {
+    let agent = Agent::start().await;
+    let body = json!({"Action": "deny"}).to_string();
+
+    for path in ["/v1/kv/a?flags=1", "/v1/connect/intentions/exact?source=web&destination=api"] {
+        for (parameter, field) in [("dry-run", "dry-run"), ("trial=1h", "trial")] {
+            let answer = agent.send("PUT", &format!("{path}&{parameter}"), &[ACCEPT], &body).await;
+            assert_eq!((answer.status, answer.json()["field"].as_str()), (400, Some(field)), "{path}: {}", answer.text);
+            assert_eq!(agent.get(path).await.status, 404);
+        }
+
+        agent.send("PUT", &format!("{path}&dry-run=false"), &[], &body).await;
+        assert_eq!(agent.get(path).await.status, 200);
+    }
+}
