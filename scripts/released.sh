@@ -23,7 +23,7 @@ if [ ! -x "$binary" ]; then
     export AWS_LC_SYS_NO_JITTER_ENTROPY=1
     # With a shared target directory cargo would mix up the crates of the two versions.
     (cd "$tree" && CARGO_TARGET_DIR=$tree/target CARGO_PROFILE_DEV_DEBUG=0 \
-        cargo build --workspace --bin weft --locked --profile $profile) >&2
+        cargo build --package weft --locked --profile $profile) >&2
     mkdir -p "$(dirname "$binary")"
     mv "$tree/target/$folder/weft" "$binary"
 fi
