@@ -17,7 +17,7 @@ pub enum ChainError {
     MixedProtocols { chain: String, service: String, found: String, expected: String },
     #[error("discovery chain {chain:?} has more than {STEPS_MAX} splitters in a row")]
     TooManySplitters { chain: String },
-    #[error("discovery chain {chain:?} has more than {STEPS_MAX} redirects in a row")]
+    #[error("discovery chain {chain:?} has {STEPS_MAX} or more redirects in a row")]
     TooManyRedirects { chain: String },
     #[error("discovery chain {chain:?} expands to more than {SHARES_MAX} splits")]
     TooManySplits { chain: String },

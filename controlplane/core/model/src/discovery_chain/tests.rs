@@ -181,7 +181,7 @@ fn oversized_chains_are_refused_before_they_are_expanded() {
     let redirects: Vec<_> = steps()
         .map(|(name, to)| json!({"Kind": "service-resolver", "Name": name, "Redirect": {"Service": to}}))
         .collect();
-    assert_eq!(compiled(&redirects, "s0").unwrap_err(), "discovery chain \"s0\" has more than 64 redirects in a row");
+    assert_eq!(compiled(&redirects, "s0").unwrap_err(), "discovery chain \"s0\" has 64 or more redirects in a row");
     let mut splitters = http(&names.iter().map(String::as_str).collect::<Vec<_>>());
     splitters.extend(steps().map(|(name, to)| {
         json!({"Kind": "service-splitter", "Name": name, "Splits": [{"Weight": 50}, {"Weight": 50, "Service": to}]})
