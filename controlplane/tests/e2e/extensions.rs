@@ -103,6 +103,23 @@ async fn envoy_runs_extensions() {
     until_user(&mut client, None).await;
 }
 
+#[tokio::test]
+async fn a_broken_script_fails_requests_once_it_is_required() {
+    let mesh = Plan::of(Protocol::Http).start().await;
+    let mut item = lua("function envoy_on_request(");
+    for (is_required, status) in [(false, 200), (true, 500)] {
+        item["Required"] = json!(is_required);
+        extend(&mesh, &json!([item])).await;
+        until_ok(&format!("{item} leads to {status}"), 5 * SECOND, async || {
+            let proxies: Value = mesh.agent.get("/v1/weft/proxies").await;
+            let reply = Http1::to(mesh.upstream).send("GET", "/", &[]).await?;
+            let is_wanted = reply.status == status && proxies.to_string().contains("script load error");
+            if is_wanted { Ok(()) } else { Err(format!("{reply:?}, {proxies}")) }
+        })
+        .await;
+    }
+}
+
 /// A module that puts `wasm` before the data of clients.
 const TCP_MODULE: &str = r#"(module
     (import "env" "proxy_set_buffer_bytes" (func $set (param i32 i32 i32 i32 i32) (result i32)))

@@ -246,7 +246,7 @@ impl Planner<'_> {
     fn add_item(&mut self, position: usize, item: &Value, extension: EnvoyExtension) -> Result<(), String> {
         let tcp_fault = restrictions::needs_http(&extension);
         let EnvoyExtension { name, is_required, is_outbound, settings, .. } = extension;
-        let filter = format!("{}-{position}", name.trim_start_matches("builtin/"));
+        let filter = filter_name(&name, position, is_required);
         let about = format!("{name} of {}", self.service);
 
         // Lua, Wasm and external processors become HTTP filters below. All other kinds are complete after this match.
@@ -376,5 +376,32 @@ impl Planner<'_> {
     /// The filters of one direction. A gateway has one listener for both.
     fn filters(&mut self, is_outbound: bool) -> &mut Filters {
         if is_outbound && self.is_sidecar() { &mut self.extensions.outbound } else { &mut self.extensions.inbound }
+    }
+}
+
+/// The name of the filter for the extension at `position` in `EnvoyExtensions`.
+///
+/// Code can fail to load, so its filter has another name when it is required. Envoy refuses a listener that refers to
+/// settings which have already failed, and would keep the previous listener, where calls bypass the filter.
+fn filter_name(extension: &str, position: usize, is_required: bool) -> String {
+    let kind = extension.trim_start_matches("builtin/");
+    let loads_code = matches!(kind, "lua" | "wasm");
+    if is_required && loads_code { format!("{kind}-required-{position}") } else { format!("{kind}-{position}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::filter_name;
+
+    #[test]
+    fn only_filters_that_load_code_are_renamed_when_required() {
+        for (extension, names) in [
+            ("builtin/lua", ["lua-1", "lua-required-1"]),
+            ("builtin/wasm", ["wasm-1", "wasm-required-1"]),
+            ("builtin/ext-proc", ["ext-proc-1", "ext-proc-1"]),
+            ("builtin/ext-authz", ["ext-authz-1", "ext-authz-1"]),
+        ] {
+            assert_eq!([false, true].map(|is_required| filter_name(extension, 1, is_required)), names);
+        }
     }
 }
