@@ -87,7 +87,8 @@ impl Create {
             vec![(String::new(), self.described(client.namespace())?)]
         };
         if self.deny
-            && let Some((origin, _)) = intentions.iter().find(|(_, intention)| intention["Action"] != "deny")
+            && let Some((origin, _)) =
+                intentions.iter().find(|(_, intention)| output::or_empty(shown(intention).action.as_ref()) != "deny")
         {
             return Err(Failure::new(format!(
                 "Error: --deny contradicts an intention{origin}, whose Action is not deny"
