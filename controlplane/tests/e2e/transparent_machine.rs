@@ -341,10 +341,14 @@ impl Machine {
         until_answered(API, "10.78.0.1:5432", "10.78.0.1").await;
 
         // Without direct calls, the sidecar passes the call on in plaintext, which a strict service refuses.
-        set_defaults(&self.agent, "strict", &json!({ "transparent_destinations": "all", "direct_calls": false })).await;
-        until_answered(API, "10.78.0.1:5432", "").await;
+        for (direct_calls, answer) in [(false, ""), (true, "10.78.0.1")] {
+            let patch = json!({ "Set": [["/Proxy/Config/direct_calls", direct_calls]] });
+            let patched = self.agent.send("PUT", "/v1/agent/service/patch/db-sidecar-proxy", patch.to_string()).await;
+            assert_eq!(patched.status, 200);
+            until_answered(API, "10.78.0.1:5432", answer).await;
+        }
+
         set_defaults(&self.agent, "strict", &json!({})).await;
-        until_answered(API, "10.78.0.1:5432", "10.78.0.1").await;
         assert_eq!(call(NOBODY, "127.0.0.1:5432").await, "127.0.0.1");
     }
 
