@@ -80,7 +80,7 @@ pub(super) async fn run(probe: &Probe, tls: &Tls) -> CheckResult {
     let max = probe.output_max;
     match &probe.target {
         ProbeTarget::Tcp(address, tls_options) => tcp::run(address, tls_options.as_ref(), tls).await.cut(max),
-        ProbeTarget::Udp(address) => udp::run(address).await.cut(max),
+        ProbeTarget::Udp(address) => udp::run(address, probe.timeout).await.cut(max),
         ProbeTarget::Http(request) => http::run(request, max, tls).await.cut(max),
         ProbeTarget::Grpc(target, tls_options) => grpc::run(target, tls_options.as_ref(), tls).await.cut(max),
         ProbeTarget::H2Ping(address, tls_options) => h2ping::run(address, tls_options.as_ref(), tls).await.cut(max),

@@ -12,14 +12,15 @@ use super::check_result::CheckResult;
 /// How long to wait for the error of a closed UDP port. An open port need not answer.
 const REFUSAL_MAX: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(address: &str) -> CheckResult {
-    match probe(address).await {
+pub(super) async fn run(address: &str, check_timeout: Duration) -> CheckResult {
+    // Silence is a success, so the wait must end before the check times out. The other half is for the name lookup.
+    match probe(address, REFUSAL_MAX.min(check_timeout / 2)).await {
         Ok(()) => CheckResult::passing(format!("UDP connect {address}: Success")),
         Err(error) => CheckResult::critical(error),
     }
 }
 
-async fn probe(address: &str) -> Result<(), String> {
+async fn probe(address: &str, wait: Duration) -> Result<(), String> {
     let found = dial::resolve("udp", address).await?;
     let Some(target) = found.first().copied() else { return Err(format!("dial udp {address}: no address")) };
     let any: SocketAddr =
@@ -29,7 +30,7 @@ async fn probe(address: &str) -> Result<(), String> {
         socket.connect(target).await?;
         socket.send(&[]).await?;
         // Both an answer and no answer mean that the UDP port is open.
-        timeout(REFUSAL_MAX, socket.recv(&mut [0; 1])).await.unwrap_or(Ok(0))
+        timeout(wait, socket.recv(&mut [0; 1])).await.unwrap_or(Ok(0))
     };
     let answer: std::io::Result<usize> = answer.await;
     answer.map(drop).map_err(|error| format!("read udp {target}: {}", dial::reason(&error)))

@@ -253,6 +253,21 @@ async fn an_http2_server_answers_pings_and_others_do_not() {
 }
 
 #[tokio::test]
+async fn a_udp_check_with_a_short_timeout_passes_if_the_port_is_silent() {
+    let open = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let udp = open.local_addr().unwrap().to_string();
+    let definition = CheckDefinition { udp: udp.clone(), ..CheckDefinition::default() };
+    let Some(Method::Probe(mut found)) = Method::of(&check("c", "", "udp", definition), &CheckSettings::default())
+    else {
+        panic!("udp is not probed")
+    };
+    found.timeout = Duration::from_millis(900);
+
+    let result = probe::run_in_time(&found, &Tls::new(Certificates::default())).await;
+    assert_eq!(result, CheckResult::passing(format!("UDP connect {udp}: Success")));
+}
+
+#[tokio::test]
 async fn a_udp_check_is_critical_if_the_port_is_closed() {
     let open = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let udp = open.local_addr().unwrap().to_string();
