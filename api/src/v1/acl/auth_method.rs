@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use weft_host::access::AuthMethodError;
+use weft_host::documents::namespace::DefaultNamespace;
 use weft_model::GoDuration;
 use weft_model::acl::{AclOp, AuthMethod};
 use weft_model::decode::DefaultPartition;
@@ -43,7 +44,8 @@ pub(crate) struct MethodBody {
     config: Map<String, Value>,
     /// Not supported; must be empty.
     namespace_rules: Value,
-    _namespace: Value,
+    #[cfg_attr(test, schemars(with = "Value"))]
+    _namespace: DefaultNamespace,
     _partition: DefaultPartition,
     /// Ignored.
     _create_index: Value,

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use weft_host::access::binding;
 use weft_host::documents::acl::VariablesBody;
+use weft_host::documents::namespace::DefaultNamespace;
 use weft_model::acl::{AclOp, BindingRule};
 use weft_model::catalog::Indexed;
 use weft_model::decode::DefaultPartition;
@@ -36,7 +37,8 @@ pub(crate) struct RuleBody {
     /// The name to bind, in which `${...}` stands for a claim.
     bind_name: String,
     bind_vars: Option<VariablesBody>,
-    _namespace: Value,
+    #[cfg_attr(test, schemars(with = "Value"))]
+    _namespace: DefaultNamespace,
     _partition: DefaultPartition,
     /// Ignored.
     _create_index: Value,

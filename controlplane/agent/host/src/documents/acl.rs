@@ -9,6 +9,8 @@ use weft_model::acl::{Identities, NodeIdentity, ServiceIdentity, TemplatedPolicy
 use weft_model::decode::DefaultPartition;
 use weft_model::secret::Secret;
 
+use super::namespace::DefaultNamespace;
+
 /// A policy or a role, by ID or by name.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AclLink"))]
@@ -115,7 +117,8 @@ pub struct TokenBody {
     #[serde(skip_serializing)]
     pub _rules: Value,
     #[serde(skip_serializing)]
-    pub _namespace: Value,
+    #[cfg_attr(feature = "schema", schemars(with = "Value"))]
+    pub _namespace: DefaultNamespace,
     #[serde(skip_serializing)]
     pub _partition: DefaultPartition,
     /// Ignored.
@@ -145,7 +148,8 @@ pub struct TokenBody {
 pub struct CloneBody {
     pub description: String,
     #[serde(skip_serializing)]
-    pub _namespace: Value,
+    #[cfg_attr(feature = "schema", schemars(with = "Value"))]
+    pub _namespace: DefaultNamespace,
 }
 
 /// An ACL role to create or replace.
@@ -171,7 +175,8 @@ pub struct RoleBody {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub templated_policies: Vec<TemplatedPolicyBody>,
     #[serde(skip_serializing)]
-    pub _namespace: Value,
+    #[cfg_attr(feature = "schema", schemars(with = "Value"))]
+    pub _namespace: DefaultNamespace,
     #[serde(skip_serializing)]
     pub _partition: DefaultPartition,
     /// Ignored.
@@ -205,7 +210,8 @@ pub struct PolicyBody {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub datacenters: Vec<String>,
     #[serde(skip_serializing)]
-    pub _namespace: Value,
+    #[cfg_attr(feature = "schema", schemars(with = "Value"))]
+    pub _namespace: DefaultNamespace,
     #[serde(skip_serializing)]
     pub _partition: DefaultPartition,
     /// Ignored.

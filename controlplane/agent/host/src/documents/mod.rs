@@ -3,3 +3,4 @@
 pub mod acl;
 pub mod catalog;
 pub mod certificates;
+pub mod namespace;
