@@ -129,7 +129,7 @@ impl io::Write for Pieces {
 
 /// Replaces the cluster's state with that of a snapshot archive.
 pub(crate) async fn restore(call: ApiCall, upload: Body) -> ApiResult {
-    if call.flag("dry-run")? {
+    if call.flag("dry-run")? || call.query.has("trial") {
         return Err(ApiError::bad_request("nothing was restored: a dry run is PUT /v1/weft/snapshot/dry-run"));
     }
 

@@ -77,7 +77,7 @@ async fn a_snapshot_of_consul_is_restored_only_if_its_losses_are_accepted() {
 
     assert!(done(&agent, home, &["snapshot", "inspect", "consul.snap"]).contains("Lost:\n      1  record of type 63"));
     assert_eq!(run(&agent, home, &["snapshot", "restore", "consul.snap"]).status.code(), Some(1));
-    for query in ["", "?accept-loss&dry-run", "?accept-loss&default-intention-policy=maybe"] {
+    for query in ["", "?accept-loss&dry-run", "?accept-loss&trial=1h", "?accept-loss&default-intention-policy=maybe"] {
         assert_eq!(agent.send("PUT", &format!("/v1/snapshot{query}"), archive.clone()).await.status, 400, "{query}");
     }
     let report = done(&agent, home, &["snapshot", "restore", "--dry-run", "--accept-loss", "consul.snap"]);
