@@ -2,7 +2,7 @@
 //!
 //! A default or consistent read waits for one read index before its first evaluation. From then on the local state
 //! contains every write acknowledged before the request. Later evaluations of a blocking query use a newer state and
-//! need no further read index.
+//! need no further read index. `max_stale` is checked both before and after the wait.
 
 use std::time::Duration;
 
@@ -37,6 +37,14 @@ impl Freshness {
             // The local state is older than `max_stale`: fall back to a default read.
             consistency = Consistency::Leader;
         }
+        Self::confirm(cluster, consistency).await
+    }
+
+    /// Waits for a read index.
+    ///
+    /// # Errors
+    /// No leader confirmed it in time.
+    pub(crate) async fn confirm(cluster: &dyn Cluster, consistency: Consistency) -> Result<Self, ApiError> {
         cluster.read_index().await.map_err(|_| ApiError::no_leader())?;
         Ok(Self { consistency, contact: CONFIRMED })
     }
@@ -46,4 +54,10 @@ impl Freshness {
     pub(crate) fn contact(&self, cluster: &dyn Cluster, waited: bool) -> Contact {
         if waited { cluster.contact() } else { self.contact }
     }
+}
+
+/// Whether a stale read has a `max_stale`, and this server has not heard from the leader for longer than that.
+pub(crate) fn exceeds_max_stale(cluster: &dyn Cluster, options: &QueryOptions) -> bool {
+    options.consistency == Consistency::Stale
+        && options.max_stale.is_some_and(|most| cluster.contact().last_contact > most)
 }

@@ -36,11 +36,11 @@ use crate::answer::{Answer, ApiResult, INDEX, Layout};
 use crate::author::Sender;
 use crate::call::ApiCall;
 use crate::clean_path::{clean, escape, has_dots, normalized};
-use crate::consistency::Freshness;
+use crate::consistency::{Freshness, exceeds_max_stale};
 use crate::enforced::PolicyWrite;
 use crate::error::ApiError;
 use crate::namespace::Scope;
-use crate::options::{self, QueryOptions};
+use crate::options::{self, Consistency, QueryOptions};
 use crate::problem::{self, ErrorForm};
 use crate::query::{Plus, Query, unescape};
 use crate::rate_limit::AnswerLimit;
@@ -546,7 +546,7 @@ fn declared_length(headers: &HeaderMap) -> Option<u64> {
 async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View, limit: &AnswerLimit) -> ApiResult {
     let cluster = &*call.host.cluster;
     // Wait for a Raft read index, unless the request accepts the local state as a stale read.
-    let fresh = Freshness::reach(cluster, &call.options).await?;
+    let mut fresh = Freshness::reach(cluster, &call.options).await?;
 
     let store = &call.host.store;
     let known_index = call.options.index;
@@ -556,8 +556,9 @@ async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View,
         as_of::evaluate(route, call, state, |state| shared.answer(route, call, state, view))
     };
 
+    let look = || blocking::once(store, evaluate).map(|(answer, reads)| (limit.render(answer, call.layout), reads));
+
     let (answer, reads) = if known_index == 0 {
-        let look = || blocking::once(store, evaluate).map(|(answer, reads)| (limit.render(answer, call.layout), reads));
         pool::run(route.queue(call), look).await?
     } else {
         // Block until the result is newer than the index that the client has. A redirect need not wait.
@@ -567,7 +568,15 @@ async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View,
             (expired || reads.changed_at > known_index || is_redirected(&answer))
                 .then(|| limit.render(answer, call.layout))
         };
-        blocking::until_concluded(store, deadline, || route.queue(call), evaluate, conclude).await?
+        let concluded = blocking::until_concluded(store, deadline, || route.queue(call), evaluate, conclude).await?;
+
+        if exceeds_max_stale(cluster, &call.options) {
+            drop(concluded);
+            fresh = Freshness::confirm(cluster, Consistency::Leader).await?;
+            pool::run(route.queue(call), look).await?
+        } else {
+            concluded
+        }
     };
 
     let contact = fresh.contact(cluster, known_index != 0);

@@ -5,6 +5,7 @@ use crate::support;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use serde_json::json;
 use support::Agent;
 use tokio::time::{sleep, timeout};
@@ -78,6 +79,23 @@ async fn a_read_beyond_max_stale_falls_back_to_the_default_mode() {
     agent.leads.store(false, SeqCst);
     let refused = agent.get(&format!("{PATH}?max_stale=4999ms")).await;
     assert_eq!((refused.status, refused.text.as_str()), (500, "No cluster leader"));
+}
+
+#[tokio::test]
+async fn a_query_that_exceeds_max_stale_while_it_waits_needs_the_leader() {
+    for (leads, status) in [(true, 200), (false, 500)] {
+        let agent = Agent::start().await;
+        let index = agent.get(PATH).await.index();
+        let path = format!("{PATH}?max_stale=1s&index={index}&wait=100ms");
+        let mut waiting = Box::pin(agent.get(&path));
+        assert!((&mut waiting).now_or_never().is_none());
+
+        let before = agent.read_indexes.load(SeqCst);
+        agent.leads.store(leads, SeqCst);
+        agent.last_contact.store(5000, SeqCst);
+        assert_eq!(waiting.await.status, status);
+        assert_eq!(agent.read_indexes.load(SeqCst) - before, 1);
+    }
 }
 
 #[tokio::test]
