@@ -23,7 +23,7 @@ pub enum Handling<'a> {
 }
 
 /// Decides about a request; `None`: no route matches it. As in Envoy, one random number decides about the shares of all
-/// routes and about the leg.
+/// routes and about the leg. The leg follows the plain weights, which xDS rescales where another share would skew them.
 #[must_use]
 pub fn decide<'a>(routing: &'a Routing, request: &Request, random: u64) -> Option<Decision<'a>> {
     let takes = |criteria: &Criteria| criteria.matches(request) && random % u64::from(MILLION) < criteria.share.into();

@@ -15,6 +15,7 @@ use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 use crate::resources::agent_log;
 use crate::resources::filter::{body_limit, grpc_web, jwt_authn, ratelimit, rbac};
 use crate::resources::route::action::{self, Clusters};
+use crate::resources::route::draw::Draw;
 use crate::set::Resource;
 
 /// The encodings of the virtual hosts that plans have.
@@ -106,13 +107,14 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
     let require = rules(host.condition(group));
 
     let mut routes = Vec::new();
-    for planned in &group.routes {
+    for (position, planned) in group.routes.iter().enumerate() {
+        let draw = Draw::new(&planned.criteria, &group.routes[..position]);
         let mut planned = Cow::Borrowed(planned);
         if group.translates_grpc_web {
             planned.to_mut().criteria.include_grpc_web();
         }
 
-        for mut route in action::routes(&planned, &clusters) {
+        for mut route in action::routes(&planned, &draw, &clusters) {
             // Browsers send CORS preflight requests without credentials.
             if planned.answers_preflights() {
                 route.typed_per_filter_config.extend(rules(None));

@@ -24,8 +24,9 @@ use weft_proto::envoy::route::{
     DirectResponseAction, HedgePolicy, RedirectAction, RetryPolicy, Route, RouteAction, WeightedCluster,
 };
 
+use super::draw::Draw;
 use super::{criteria, deadlines};
-use crate::resources::common::{CONNECT_ATTEMPTS, boolean, millionths, millis, regex, uint};
+use crate::resources::common::{CONNECT_ATTEMPTS, boolean, millis, regex, uint};
 use crate::resources::filter::fault;
 
 /// The methods that may be repeated (RFC 9110, 9.2.2).
@@ -47,8 +48,8 @@ pub(in crate::resources) struct Clusters<'a> {
 /// The Envoy routes for one route. Envoy repeats each request after `HedgeAfter`, whatever its method, and has one list of
 /// methods for all other retries. So the first of two routes matches the methods whose requests may be sent again, and the
 /// second one only retries requests that were never sent. The built-in proxy does that without a policy.
-pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route> {
-    let whole = route(spec, to);
+pub(in crate::resources) fn routes(spec: &Spec, draw: &Draw, to: &Clusters<'_>) -> Vec<Route> {
+    let whole = route(spec, draw, to);
     let Some(Action::Route(action)) = &whole.action else { return vec![whole] };
     let routing::Action::Forward(forward) = &spec.action else { return vec![whole] };
     let Some(policy) = &action.retry_policy else { return vec![whole] };
@@ -84,13 +85,13 @@ pub(in crate::resources) fn routes(spec: &Spec, to: &Clusters<'_>) -> Vec<Route>
 }
 
 /// Converts a route that forwards, redirects or answers requests into one Envoy route.
-fn route(route: &Spec, to: &Clusters<'_>) -> Route {
+fn route(route: &Spec, draw: &Draw, to: &Clusters<'_>) -> Route {
     let plain =
         Route { name: route.name.clone(), r#match: Some(criteria::matching(&route.criteria)), ..Route::default() };
 
     match &route.action {
         routing::Action::Forward(forward) => Route {
-            action: Some(Action::Route(forwarding(forward, to))),
+            action: Some(Action::Route(forwarding(forward, draw, to))),
             request_headers_to_add: added(&forward.request_headers),
             request_headers_to_remove: forward.request_headers.remove.clone(),
             response_headers_to_add: added(&forward.response_headers),
@@ -121,7 +122,7 @@ fn route(route: &Spec, to: &Clusters<'_>) -> Route {
 }
 
 /// The action of a route that forwards requests: clusters, rewrites, timeouts, retries, hash policies and mirrors.
-fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
+fn forwarding(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> RouteAction {
     let (prefix_rewrite, regex_rewrite) = match &forward.rewrite {
         Some(Rewrite::Prefix(prefix)) => (prefix.clone(), None),
         Some(Rewrite::Regex { pattern, substitution }) => (String::new(), Some(regex_rewrite(pattern, substitution))),
@@ -132,7 +133,7 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
     let mirror = |mirror: &Mirror| RequestMirrorPolicy {
         cluster: (to.name)(&mirror.target),
         runtime_fraction: Some(RuntimeFractionalPercent {
-            default_value: Some(millionths(mirror.share)),
+            default_value: Some(draw.fraction(mirror.share)),
             ..RuntimeFractionalPercent::default()
         }),
         // The copy has the same host as the request.
@@ -150,7 +151,7 @@ fn forwarding(forward: &Forward, to: &Clusters<'_>) -> RouteAction {
     let is_hedged = forward.retries.as_ref().is_some_and(|retries| retries.hedge_ms.is_some());
 
     RouteAction {
-        cluster_specifier: Some(clusters(forward, to)),
+        cluster_specifier: Some(clusters(forward, draw, to)),
         prefix_rewrite,
         regex_rewrite,
         host_rewrite_specifier: host,
@@ -194,7 +195,7 @@ fn redirect(redirect: &Redirect) -> RedirectAction {
     }
 }
 
-fn clusters(forward: &Forward, to: &Clusters<'_>) -> ClusterSpecifier {
+fn clusters(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> ClusterSpecifier {
     let name = |leg: &Leg| (to.name)(&leg.target);
     if let [leg] = forward.legs.as_slice()
         && leg.request_headers.is_empty()
@@ -202,9 +203,16 @@ fn clusters(forward: &Forward, to: &Clusters<'_>) -> ClusterSpecifier {
     {
         return ClusterSpecifier::Cluster(name(leg));
     }
-    let weight = |leg: &Leg| ClusterWeight {
+
+    // A sticky split reads a hash, and another total weight would move its clients.
+    let mut weights: Vec<u32> = forward.legs.iter().map(|leg| leg.share).collect();
+    if !forward.is_sticky {
+        draw.separate(&mut weights, forward.mirrors.iter().map(|mirror| mirror.share));
+    }
+
+    let weight = |(leg, share): (&Leg, u32)| ClusterWeight {
         name: name(leg),
-        weight: Some(uint(leg.share)),
+        weight: Some(uint(share)),
         request_headers_to_add: added(&leg.request_headers),
         request_headers_to_remove: leg.request_headers.remove.clone(),
         response_headers_to_add: added(&leg.response_headers),
@@ -212,7 +220,7 @@ fn clusters(forward: &Forward, to: &Clusters<'_>) -> ClusterSpecifier {
         ..ClusterWeight::default()
     };
     ClusterSpecifier::WeightedClusters(WeightedCluster {
-        clusters: forward.legs.iter().map(weight).collect(),
+        clusters: forward.legs.iter().zip(weights).map(weight).collect(),
         random_value_specifier: forward.is_sticky.then(|| RandomValueSpecifier::UseHashPolicy(boolean(true))),
         ..WeightedCluster::default()
     })

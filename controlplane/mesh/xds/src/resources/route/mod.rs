@@ -2,6 +2,7 @@
 
 pub(super) mod action;
 mod criteria;
+pub(super) mod draw;
 
 use weft_mesh::Scope;
 use weft_mesh::authz::Authorization;
@@ -14,6 +15,7 @@ use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier, MaxStreamDuration};
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
 
+use self::draw::Draw;
 use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
 use super::filter::{ratelimit, rbac, rule, unused};
@@ -131,7 +133,12 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
         retries_connects: table.retries_connects,
         name: &name,
     };
-    let routes = table.routing.routes.iter().flat_map(|route| action::routes(route, &clusters)).collect();
+
+    let mut routes = Vec::new();
+    for (position, route) in table.routing.routes.iter().enumerate() {
+        let draw = Draw::new(&route.criteria, &table.routing.routes[..position]);
+        routes.extend(action::routes(route, &draw, &clusters));
+    }
 
     let mut host = host(&table.name, routes);
     if table.skips_unused_filters {
