@@ -132,13 +132,15 @@ impl Signer {
     /// Packages a signed leaf with its certificate chain: the leaf, then the intermediates that have not expired.
     fn package(&self, der: &[u8], uri: String, now: Timestamp) -> Result<SignedLeaf, CaError> {
         let leaf = CertificateInfo::from_der(der).map_err(CaError::internal)?;
-        let mut cert_pem = pem::encode(pem::CERTIFICATE, der);
+        let encoded = pem::encode(pem::CERTIFICATE, der);
+        let mut chain = vec![encoded.as_str()];
         for (text, _) in self.intermediates.iter().filter(|(_, info)| info.is_valid_at(now)) {
-            cert_pem.push_str(text);
+            chain.push(text.as_str());
         }
         Ok(SignedLeaf {
             serial_number: leaf.serial_number,
-            cert_pem,
+            // A server keeps a leaf for each proxy, and a string that has grown has up to twice the capacity.
+            cert_pem: chain.concat(),
             uri,
             valid_after: leaf.not_before,
             valid_before: leaf.not_after,

@@ -342,6 +342,7 @@ fn with_intermediate(own: &CaState, primary: &CaState) -> CaState {
 /// Checks that a leaf of this CA has a chain of `length` certificates in order, which `trusted` alone verifies.
 fn assert_chain(ca: &CaState, length: usize, trusted: &CaRoot) {
     let leaf = leaf(ca.active_root().unwrap(), "web", now());
+    assert_eq!(leaf.cert_pem.capacity(), leaf.cert_pem.len(), "a leaf has no spare memory");
     let chain = common::certificates(&leaf.cert_pem);
     let chain: Vec<_> = chain.iter().map(|der| CertificateInfo::from_der(der).unwrap()).collect();
     assert_eq!((chain.len(), &leaf.root_id), (length, &ca.active_root().unwrap().id));
