@@ -11,11 +11,11 @@ use weft_ca::renewal::Schedule;
 use weft_host::{AuthorityError, now};
 use weft_model::ca::{Leaf, PrivateKeyPem};
 use weft_model::revocation::Holder;
-use weft_model::{ServiceName, Timestamp, Topic};
+use weft_model::{ServiceName, Timestamp};
 use weft_state::{State, StateView, Subscription};
 
 use super::issue::{KeyHolder, identity, issue};
-use super::leaf_renewal::due;
+use super::leaf_renewal::{due, watch_roots};
 use super::leaves::Leaves;
 use super::{LocalAuthority, current_ca};
 
@@ -51,7 +51,7 @@ impl LocalAuthority {
     ) -> Result<CsrResponse, AuthorityError> {
         let leaves = &self.leaves;
         let key = self.key(service.clone(), token);
-        let roots = leaves.store.subscribe([Topic::Ca].into());
+        let roots = watch_roots(&leaves.store);
         let answer = |chain, leaf: &Leaf, schedule| CsrResponse {
             chain,
             validity: leaf.valid_after..leaf.valid_before,

@@ -2,7 +2,7 @@
 //! active root has changed. The old leaf stays in use until the new one is issued.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -19,6 +19,15 @@ use super::leaves::Leaves;
 use super::rate_limit::{Permit, RATE_LIMITED};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
+
+/// Subscribes to changes of the CA. There is a subscription for each leaf, so they share their set of topics.
+pub(super) fn watch_roots(store: &Store) -> Subscription {
+    static TOPICS: LazyLock<Arc<BTreeSet<Topic>>> = LazyLock::new(|| Arc::new(BTreeSet::from([Topic::Ca])));
+
+    let mut roots = store.subscribe(BTreeSet::new());
+    roots.watch(Arc::clone(&*TOPICS));
+    roots
+}
 
 /// Waits until a leaf is due for renewal: by its schedule, or because the active root has changed. `None`: the last
 /// handle on the leaves was dropped.
@@ -82,7 +91,7 @@ pub(super) struct LeafRenewal {
 impl LeafRenewal {
     /// Renews a leaf certificate until the last handle on the leaves is dropped, or the leaf is no longer used.
     pub(super) async fn run(self, store: Arc<Store>) {
-        let mut roots = store.subscribe(BTreeSet::from([Topic::Ca]));
+        let mut roots = watch_roots(&store);
         drop(store);
         // The boxes keep what only signing needs out of the task, which lives as long as its proxy.
         let Some(mut schedule) = Box::pin(self.load_or_issue(&mut roots)).await else { return };
