@@ -86,10 +86,14 @@ impl Step {
         match self {
             Self::Issue { shared, token, service, request, held } => {
                 let IssueRequest { signing_request, current, .. } = request;
-                let issued = shared
-                    .authority
-                    .sign_csr(&service, &shared.acl.or_default(&token), &signing_request, &current)
-                    .await;
+                // The box keeps what only signing needs out of the stream, which lives as long as the certificate.
+                let issued = Box::pin(shared.authority.sign_csr(
+                    &service,
+                    &shared.acl.or_default(&token),
+                    &signing_request,
+                    &current,
+                ))
+                .await;
                 let mut issued = issued.inspect_err(|_| held.note_failure()).map_err(status)?;
 
                 // If the token was deleted meanwhile, the leaf might not identify it, and would escape revocation.
