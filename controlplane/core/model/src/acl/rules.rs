@@ -206,17 +206,31 @@ impl Rules {
     /// The ACL rule for a name: the exact one, else the rule of the longest matching prefix.
     #[must_use]
     pub fn of(&self, resource: NamedResource, name: &str) -> Option<Rule> {
-        let exact = self.exact.get(&(resource, name.to_owned()));
-        exact.copied().or_else(|| self.of_prefix(resource, name))
+        let key = (resource, name.to_owned());
+        self.exact.get(&key).copied().or_else(|| self.of_longest_prefix(key))
     }
 
     /// The ACL rule of the longest prefix that matches a name.
     #[must_use]
     pub fn of_prefix(&self, resource: NamedResource, name: &str) -> Option<Rule> {
-        // Names are short, so it is fast to look up each possible prefix, starting with the longest.
-        let ends = (0..=name.len()).rev().filter(|end| name.is_char_boundary(*end));
-        let mut rules = ends.map(|end| self.prefix.get(&(resource, name[..end].to_owned())));
-        rules.find_map(Option::<&Rule>::copied)
+        self.of_longest_prefix((resource, name.to_owned()))
+    }
+
+    fn of_longest_prefix(&self, mut key: (NamedResource, String)) -> Option<Rule> {
+        loop {
+            let ((resource, label), rule) = self.prefix.range::<(NamedResource, String), _>(..=&key).next_back()?;
+            if *resource != key.0 {
+                return None;
+            }
+            if key.1.starts_with(label.as_str()) {
+                return Some(*rule);
+            }
+
+            // Any matching prefix sorts before this label, so the label starts with it too.
+            let common = label.chars().zip(key.1.chars()).take_while(|(left, right)| left == right);
+            let length: usize = common.map(|(letter, _)| letter.len_utf8()).sum();
+            key.1.truncate(length);
+        }
     }
 
     /// The ACL rules whose name or prefix starts with `start`.
@@ -325,4 +339,31 @@ pub(super) fn parse_policy(value: &Value, may_list: bool) -> Result<RulePolicy, 
     let fault = || format!("policy must be one of {known}, not {value}");
     let found = value.as_str().and_then(RulePolicy::parse).ok_or_else(fault)?;
     if found == RulePolicy::List && !may_list { Err(fault()) } else { Ok(found) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_prefix_decides_in_every_set_of_rules() {
+        let labels = ["", "a", "aa", "ab", "aba", "aè", "aé", "b"];
+        let rule = |is_read: bool| Rule {
+            policy: if is_read { RulePolicy::Read } else { RulePolicy::Deny },
+            intentions: None,
+        };
+
+        for bits in 0..256_usize {
+            let chosen: Vec<&str> = (0..8_usize).filter(|bit| (bits >> bit) & 1 == 1).map(|bit| labels[bit]).collect();
+            for name in labels.into_iter().chain(["abb", "ac", "aéa", "aê", "c"]) {
+                let longest = chosen.iter().filter(|label| name.starts_with(**label)).max_by_key(|label| label.len());
+                let mut rules = Rules::default();
+                rules.set(NamedResource::Key, "", true, rule(false));
+                for label in &chosen {
+                    rules.set(NamedResource::Node, label, true, rule(Some(label) == longest));
+                }
+                assert_eq!(rules.of(NamedResource::Node, name), longest.map(|_| rule(true)), "{name} in {chosen:?}");
+            }
+        }
+    }
 }
