@@ -119,8 +119,8 @@ impl Sources {
 /// The protocol of a service's port, if a config entry sets it.
 #[must_use]
 pub fn declared_protocol(view: &StateView<'_>, service: &ServiceName, port: &str) -> Option<String> {
-    if let Some(defaults) = view.service_defaults(service.as_str())
-        && !port.is_empty()
+    if !port.is_empty()
+        && let Some(defaults) = view.document::<ServiceDefaults>(service.as_str())
         && let Some(protocol) = defaults.port_protocol(port)
     {
         return Some(protocol.to_owned());

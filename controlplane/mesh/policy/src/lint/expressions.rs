@@ -1,13 +1,19 @@
 //! Regular expressions with non-ASCII characters, which proxies do not match.
 
 use serde_json::Value;
-use weft_model::config_entry::{ConfigEntry, Kind};
+use weft_model::config_entry::{ConfigEntry, Kind, ServiceIntentions};
 
 use super::Code;
 
 /// The findings about the conditions of routes, intentions and rate limits.
 pub(super) fn of_entry(entry: &ConfigEntry) -> Vec<(Code, String)> {
     if !matches!(entry.kind(), Kind::ServiceRouter | Kind::HttpRoute | Kind::ServiceIntentions | Kind::ServiceDefaults)
+    {
+        return Vec::new();
+    }
+
+    if let Some(intentions) = entry.document::<ServiceIntentions>()
+        && intentions.sources.iter().all(|source| source.permissions.is_empty())
     {
         return Vec::new();
     }

@@ -1,5 +1,6 @@
 //! Findings in registrations: upstreams to unknown services, protocols that differ, and ports that are used twice.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::effective::{self, protocol_in};
@@ -8,6 +9,7 @@ use weft_mesh::replicas::Replica;
 use weft_mesh::write_notices::{Neighbours, of_address, of_settings};
 use weft_model::NodeName;
 use weft_model::catalog::{DestinationType, Node, Service, ServiceKind, Upstream};
+use weft_model::config_entry::ServiceDefaults;
 use weft_model::registration::listeners;
 use weft_model::registration::transparent::MachineFault;
 
@@ -46,7 +48,7 @@ pub(super) fn on_node(context: &Context<'_>, node: &Node) -> Vec<Finding> {
 
         // One application can be registered under several names, but no application shares the port of a proxy.
         let address = if service.address.is_empty() { &node.address } else { &service.address };
-        let first: &Service = first_at_address.entry((address, service.port)).or_insert(service);
+        let first: &Service = first_at_address.entry((service.port, address)).or_insert(service);
         let port = service.port;
         let has_one_proxy = first.proxy_identity().is_some() != service.proxy_identity().is_some();
         if port != 0 && has_one_proxy {
@@ -88,6 +90,10 @@ pub(super) fn of_replicas(context: &Context<'_>, group: &[Replica<'_>]) -> BTree
 }
 
 fn about(context: &Context<'_>, service: &Service, problems: Vec<(Code, String)>) -> Vec<Finding> {
+    if problems.is_empty() {
+        return Vec::new();
+    }
+
     let name = service.proxy_identity().filter(|name| context.may_see(name)).unwrap_or(&service.name).as_str();
     problems.into_iter().filter_map(|(code, message)| code.finding("service", name, &service.meta, message)).collect()
 }
@@ -112,20 +118,43 @@ fn of_calls(context: &Context<'_>, node: &NodeName, proxy: &Service) -> Vec<(Cod
 
 /// The findings about the upstreams of a proxy in this datacenter.
 pub(super) fn of_upstreams(context: &Context<'_>, proxy: &Service) -> Vec<(Code, String)> {
-    let mut problems = Vec::new();
+    let Some(block) = proxy.proxy.as_deref() else { return Vec::new() };
+    let view = context.view;
     let local = &context.mesh.scope().datacenter;
-    for upstream in effective::proxy(context.view, proxy).upstreams {
+    let caller = if proxy.kind == ServiceKind::ConnectProxy { &block.destination_service_name } else { &proxy.name };
+    let has_defaults =
+        view.document::<ServiceDefaults>(caller.as_str()).is_some_and(|own| own.upstream_config.is_some());
+
+    let merged: OnceCell<Vec<Upstream>> = OnceCell::new();
+    let mut problems = Vec::new();
+    for (position, upstream) in block.upstreams.iter().enumerate() {
         let is_here =
             upstream.destination_peer.is_empty() && (upstream.datacenter.is_empty() || upstream.datacenter == *local);
-        if is_here
-            && upstream.destination_type == DestinationType::Service
-            && context.may_see(&upstream.destination_name)
-        {
-            problems.extend(unknown_services::of_upstream(context, &upstream.destination_name));
-            problems.extend(protocols(context, &upstream));
+        if !is_here || upstream.destination_type != DestinationType::Service {
+            continue;
+        }
+
+        if has_defaults || !upstream.config.is_empty() || !upstream.destination_port.is_empty() {
+            let upstreams = merged.get_or_init(|| effective::proxy(view, proxy).upstreams);
+            problems.extend(of_upstream(context, &upstreams[position]));
+        } else {
+            let callee = &upstream.destination_name;
+            let check =
+                || of_upstream(context, &effective::unregistered_upstream(view, &Service::default(), callee, ""));
+            let mut known = context.plain_upstreams.borrow_mut();
+            problems.extend_from_slice(known.entry(callee.clone()).or_insert_with(check));
         }
     }
     problems
+}
+
+/// The findings about the effective configuration of an upstream to a local service.
+fn of_upstream(context: &Context<'_>, upstream: &Upstream) -> Vec<(Code, String)> {
+    let callee = &upstream.destination_name;
+    if !context.may_see(callee) {
+        return Vec::new();
+    }
+    unknown_services::of_upstream(context, callee).into_iter().chain(protocols(context, upstream)).collect()
 }
 
 /// Compares the protocol of an upstream with those of the called service's sidecars. Named ports have their own.

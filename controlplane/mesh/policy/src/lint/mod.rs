@@ -317,6 +317,8 @@ struct Context<'a> {
     protocols: RefCell<BTreeMap<ServiceName, BTreeSet<Protocol>>>,
     /// What is wrong with each service that some upstream has named.
     upstreams: RefCell<BTreeMap<ServiceName, Option<(Code, String)>>>,
+    /// The findings about an upstream without any settings, which are the same for all callers of a service.
+    plain_upstreams: RefCell<BTreeMap<ServiceName, Vec<(Code, String)>>>,
     /// The other datacenters of the federation.
     members: Vec<Datacenter>,
     others: &'a OtherCatalogs,
@@ -338,6 +340,7 @@ impl<'a> Context<'a> {
             inherited: BTreeSet::new(),
             protocols: RefCell::default(),
             upstreams: RefCell::default(),
+            plain_upstreams: RefCell::default(),
             members: view.state().other_members(),
             others,
         }
@@ -353,7 +356,7 @@ impl<'a> Context<'a> {
     }
 
     fn may_see(&self, service: &ServiceName) -> bool {
-        (self.allows)(&Permission::Named(NamedResource::Service, service.to_string(), AccessLevel::Read))
+        (self.allows)(&Permission::Named(NamedResource::Service, service.as_str().to_owned(), AccessLevel::Read))
     }
 
     fn notices(&self, written: &Written) -> Vec<Notice> {
