@@ -16,7 +16,7 @@ use super::counts::{Count, Counts, ratio};
 use super::outgoing::{Outgoing, OutgoingEdge};
 use super::report::Callee;
 use super::series::{COARSE, Coverage, FINE};
-use super::table::{History, Question, Summary, Trends};
+use super::table::{EdgeSum, History, Question, Reporter, Summary, Trends};
 
 /// A step is shown so many seconds after its beginning. Before, only some proxies have reported it.
 const SETTLED: i64 = 15;
@@ -38,7 +38,7 @@ pub(super) struct Sum {
     /// The requests of the callers with long intervals, and their rate in the time that these callers have reported.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     delayed: Option<(u64, f64)>,
-    /// The longest [`Reporter::delay`](super::table::Reporter::delay) of the callers.
+    /// The longest [`Reporter::delay`] of the callers.
     #[serde(default, skip_serializing_if = "super::table::is_zero")]
     delay: i64,
 }
@@ -145,17 +145,21 @@ pub(super) fn summary(question: &Question, answers: Vec<Summary>, servers: Serve
         edge(&outgoing.from, &Callee::local(&outgoing.to), &outgoing.sum, Some(&outgoing.heard))
     };
 
+    let mut observed = Vec::with_capacity(edges.len());
+    for of_caller in edges.chunk_by(|((one, _), _), ((next, _), _)| one == next) {
+        let (from, _) = of_caller[0].0;
+        let proxies = heard.get(from);
+        let listed = of_caller.iter().filter(|((_, to), _)| !to.is_plain);
+        observed.extend(listed.map(|((_, to), sum)| edge(from, to, sum, proxies)));
+    }
+
     let oldest = question.now.minus(Duration::from_secs(COARSE.kept.unsigned_abs()));
     EdgeSummary {
         since: answers.iter().map(|answer| answer.started).fold(oldest, Timestamp::max),
         servers,
         omitted: answers.iter().map(|answer| answer.omitted).max().unwrap_or(0),
         services: services(question, &answers, &called, heard).into_iter().map(service).collect(),
-        edges: edges
-            .iter()
-            .filter(|((_, to), _)| !to.is_plain)
-            .map(|((from, to), sum)| edge(from, to, sum, heard.get(from)))
-            .collect(),
+        edges: observed,
         incoming: incoming().map(|(name, outgoing)| (name.clone(), from_other(outgoing))).collect(),
         remote_services: called.iter().filter(|(to, _)| !to.is_local()).map(remote).collect(),
         not_known: gaps(&others),
@@ -194,69 +198,56 @@ fn by_callee<'a>(
     called
 }
 
-type EdgeSums<'a> = BTreeMap<(&'a ServiceName, &'a Callee), Sum>;
+/// Sorted by caller and callee.
+type EdgeSums<'a> = Vec<((&'a ServiceName, &'a Callee), Sum)>;
 
 /// The sum of each edge, and the proxies of each service. Of a proxy's reports to all servers, the newest one counts.
 pub(super) fn edges<'a>(
     question: &Question,
     answers: &'a [Summary],
 ) -> (EdgeSums<'a>, BTreeMap<&'a ServiceName, Heard>) {
-    let mut heard = BTreeMap::<_, Heard>::new();
-    let mut reports = Vec::new();
-
+    let mut by_service = BTreeMap::<&ServiceName, Vec<(u64, &Reporter<usize>, usize)>>::new();
     for (server, answer) in answers.iter().enumerate() {
-        for (service, proxies) in &answer.proxies {
-            reports.extend(proxies.iter().map(|(id, report)| (service, id, report, server)));
+        for (service, proxies) in answer.proxies.iter().filter(|(_, proxies)| !proxies.is_empty()) {
+            by_service.entry(service).or_default().extend(proxies.iter().map(|(id, report)| (*id, report, server)));
         }
     }
 
-    for (service, _, report, _) in &reports {
-        let first = &mut heard.entry(*service).or_default().first;
-        *first = Some(first.map_or(report.first_heard, |first| first.min(report.first_heard)));
-    }
-
-    // Keep only the newest report of each proxy.
-    reports.sort_by_key(|(service, id, report, _)| (*service, *id, std::cmp::Reverse(report.heard)));
-    reports.dedup_by_key(|(service, id, ..)| (*service, *id));
-
-    let mut times = BTreeMap::<_, (i64, Vec<i64>)>::new();
+    let mut heard = BTreeMap::<&ServiceName, Heard>::new();
+    let mut times = BTreeMap::<&ServiceName, (i64, Vec<i64>)>::new();
     // The open connections of each edge of each answer.
     let mut connections: Vec<Vec<u64>> = answers.iter().map(|answer| vec![0; answer.edges.len()]).collect();
-    for (service, _, report, server) in reports {
+    for (service, mut reports) in by_service {
+        let (delay, times) = times.entry(service).or_default();
         let heard = heard.entry(service).or_default();
-        heard.last = heard.last.max(report.heard);
-        if report.valid_until < question.now {
-            continue;
-        }
+        heard.first = reports.iter().map(|(_, report, _)| report.first_heard).min();
 
-        heard.reporting += 1;
-        heard.until = Some(heard.until.map_or(report.heard, |until| until.min(report.heard)));
-        if !report.is_overdue(question.now) {
-            let (delay, times) = times.entry(service).or_default();
-            *delay = report.delay.max(*delay);
-            times.push(report.heard.seconds());
-        }
-        for (position, open) in &report.open {
-            if let Some(sum) = connections[server].get_mut(*position) {
-                *sum = sum.saturating_add(*open);
+        // Keep only the newest report of each proxy.
+        reports.sort_by_key(|(id, report, _)| (*id, std::cmp::Reverse(report.heard)));
+        reports.dedup_by_key(|(id, ..)| *id);
+
+        for (_, report, server) in reports {
+            heard.last = heard.last.max(report.heard);
+            if report.valid_until < question.now {
+                continue;
+            }
+
+            heard.reporting += 1;
+            heard.until = Some(heard.until.map_or(report.heard, |until| until.min(report.heard)));
+            if !report.is_overdue(question.now) {
+                *delay = report.delay.max(*delay);
+                times.push(report.heard.seconds());
+            }
+            for (position, open) in &report.open {
+                if let Some(sum) = connections[server].get_mut(*position) {
+                    *sum = sum.saturating_add(*open);
+                }
             }
         }
     }
 
-    let mut edges = EdgeSums::new();
-    for (edge, open) in answers.iter().flat_map(|answer| &answer.edges).zip(connections.into_iter().flatten()) {
-        let sum = Sum {
-            counts: edge.counts,
-            open,
-            last_call: edge.last_call,
-            subsets: edge.subsets.clone(),
-            ports: edge.ports.clone(),
-            detected: edge.detected.clone(),
-            ..Sum::default()
-        };
-        edges.entry((&edge.from, &edge.to)).or_default().add(&sum);
-    }
-
+    let mut edges =
+        add_up(answers.iter().flat_map(|answer| &answer.edges).zip(connections.into_iter().flatten()).collect());
     let mut sums: Vec<_> = edges.iter_mut().map(|((from, _), sum)| (*from, sum)).collect();
     for of_caller in sums.chunk_by_mut(|one, next| one.0 == next.0) {
         let from = of_caller[0].0;
@@ -277,6 +268,31 @@ pub(super) fn edges<'a>(
     }
 
     (edges, heard)
+}
+
+/// Adds up the servers' parts of each edge, which come with their open connections.
+fn add_up(mut parts: Vec<(&EdgeSum, u64)>) -> EdgeSums<'_> {
+    // Each server's edges are in order already, so this only merges them.
+    parts.sort_by(|(one, _), (other, _)| (&one.from, &one.to).cmp(&(&other.from, &other.to)));
+
+    let mut edges = EdgeSums::with_capacity(parts.len());
+    for (edge, open) in parts {
+        let key = (&edge.from, &edge.to);
+        let sum = Sum {
+            counts: edge.counts,
+            open,
+            last_call: edge.last_call,
+            subsets: edge.subsets.clone(),
+            ports: edge.ports.clone(),
+            detected: edge.detected.clone(),
+            ..Sum::default()
+        };
+        match edges.last_mut() {
+            Some((last, known)) if *last == key => known.add(&sum),
+            Some(_) | None => edges.push((key, sum)),
+        }
+    }
+    edges
 }
 
 /// The seconds for which a service has reported to any server.

@@ -37,7 +37,7 @@ impl Outgoing {
         points: Vec<History>,
     ) -> Self {
         let (sums, heard) = merge::edges(question, &answers);
-        if sums.keys().any(|(_, to)| Some(&to.datacenter) != question.datacenter.as_ref()) {
+        if sums.iter().any(|((_, to), _)| Some(&to.datacenter) != question.datacenter.as_ref()) {
             return Self::missing("one of its servers runs an older version".to_owned());
         }
 

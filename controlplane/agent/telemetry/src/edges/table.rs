@@ -63,14 +63,19 @@ pub(super) struct Table {
 struct Caller {
     /// The seconds for which a proxy of the service has reported.
     coverage: Coverage,
-    proxies: BTreeMap<u64, Reporter<Callee>>,
+    /// The proxies, which name edges by their [`Edge::number`].
+    proxies: BTreeMap<u64, Reporter<u64>>,
     /// The ID of each of these proxies, and the interval of its reports.
     ids: BTreeMap<u64, (ProxyId, Duration)>,
     edges: BTreeMap<Callee, Edge>,
+    /// The number of the newest edge.
+    last_number: u64,
 }
 
 #[derive(Debug, Default)]
 struct Edge {
+    /// Identifies the edge among those of its caller; 0 in subsets and ports.
+    number: u64,
     fine: Series,
     coarse: Series,
     last_call: Option<Timestamp>,
@@ -329,13 +334,17 @@ impl Table {
                     continue;
                 }
                 self.edges += 1;
+                caller.last_number += 1;
                 self.called_by.entry(callee.service.clone()).or_default().insert(calls.caller.clone());
                 self.omitted.remove(&hash((&calls.caller, &callee)));
             }
+
+            let number = caller.last_number;
+            let edge = caller.edges.entry(callee).or_insert_with(|| Edge { number, ..Edge::default() });
+            edge.add(seconds.clone(), counts, now);
             if open > 0 {
-                open_by_callee.push((callee.clone(), open));
+                open_by_callee.push((edge.number, open));
             }
-            caller.edges.entry(callee).or_default().add(seconds.clone(), counts, now);
         }
 
         for ((callee, name), counts) in calls.subsets.into_iter().filter(|(_, counts)| !counts.is_empty()) {
@@ -415,11 +424,13 @@ impl Table {
             let last_calls = edges.filter_map(|(_, edge)| edge.part(new.subset.as_deref())?.last_call);
             known.last_call = known.last_call.max(last_calls.max());
 
-            let is_version = |(to, _): &(Callee, u64)| {
+            let is_version = |to: &Callee| {
                 to.peer.is_empty() && !to.is_plain && [old, new].iter().any(|version| version.service == to.service)
             };
+            let numbers: BTreeSet<u64> =
+                caller.edges.iter().filter(|(to, _)| is_version(to)).map(|(_, edge)| edge.number).collect();
             for (proxy, report) in &caller.proxies {
-                if report.valid_until >= now && report.open.iter().any(is_version) {
+                if report.valid_until >= now && report.open.iter().any(|(number, _)| numbers.contains(number)) {
                     known.connected.extend(caller.ids.get(proxy).cloned());
                 }
             }
@@ -431,6 +442,7 @@ impl Table {
     pub(super) fn summary(&mut self, question: &Question) -> Summary {
         self.sweep(question.now.seconds());
         let mut summary = Summary { started: self.started, omitted: self.omitted.len(), ..Summary::default() };
+        let mut trends = HashMap::<&ServiceName, BTreeMap<i64, u64>>::new();
 
         for (from, caller) in &self.callers {
             if question.query.only_detected && caller.edges.values().all(|edge| edge.detected.is_empty()) {
@@ -441,7 +453,7 @@ impl Table {
             let mut positions = BTreeMap::new();
             for (to, edge) in caller.edges.iter().filter(|(to, _)| question.selects(from, to)) {
                 let has_trend = to.is_local() || question.datacenter.is_some();
-                let mut trend = has_trend.then(|| summary.trends.entry(to.service.clone()).or_default());
+                let mut trend = has_trend.then(|| trends.entry(&to.service).or_default());
                 let mut counts = Counts::default();
                 for (time, point) in question.points(edge) {
                     counts += &point;
@@ -453,7 +465,7 @@ impl Table {
 
                 let detected = edge.detected.iter().filter(|(_, last)| **last >= question.start);
                 let detected = detected.map(|(protocol, _)| protocol.clone()).collect();
-                positions.insert(to, summary.edges.len());
+                positions.insert(edge.number, summary.edges.len());
                 let last_call = edge.last_call;
                 let subsets = question.subsets(edge);
                 summary.edges.push(EdgeSum {
@@ -469,12 +481,15 @@ impl Table {
 
             // The summary refers to the edges of a proxy's open connections by their position in `summary.edges`.
             let proxies = caller.proxies.iter().map(|(id, proxy)| {
-                let open = proxy.open.iter().filter_map(|(to, open)| Some((*positions.get(to)?, *open))).collect();
+                let mut open = Vec::with_capacity(proxy.open.len().min(positions.len()));
+                open.extend(proxy.open.iter().filter_map(|(number, count)| Some((*positions.get(number)?, *count))));
                 let Reporter { first_heard, heard, valid_until, delay, .. } = *proxy;
                 (*id, Reporter { first_heard, heard, valid_until, open, delay })
             });
             summary.proxies.insert(from.clone(), proxies.collect());
         }
+
+        summary.trends = trends.into_iter().map(|(name, trend)| (name.clone(), trend)).collect();
         summary
     }
 
