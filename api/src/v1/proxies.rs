@@ -95,7 +95,7 @@ async fn without_health(call: &ApiCall, state: &State, query: StreamsQuery) -> R
     let suspects: Vec<_> = suspects.map(|row| (row.node.clone(), row.id.clone())).collect();
     let revoked = revoked_among(call, suspects).await;
     for row in &mut proxies {
-        row.revoked = revoked.contains_key(&(row.node.clone(), row.id.clone()));
+        row.revoked = !revoked.is_empty() && revoked.contains_key(&(row.node.clone(), row.id.clone()));
     }
 
     let in_force = proxies.iter().filter(|row| row.in_force).count();

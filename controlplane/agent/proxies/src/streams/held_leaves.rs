@@ -44,17 +44,15 @@ impl HeldLeaves {
     /// A function for the ledger that returns the first fault of these leaves, and the IDs of their roots.
     pub(super) fn reader(groups: [Self; 2]) -> source::CertificateFault {
         Arc::new(move || {
-            let fault = groups.iter().find_map(|leaves| leaves.fault(weft_host::now()));
-            let root_ids = groups.iter().flat_map(Self::root_ids).collect();
-            (fault, root_ids)
+            let now = weft_host::now();
+            let mut root_ids = BTreeSet::new();
+            for leaves in &groups {
+                if let Held::Valid(_, held) = &*leaves.0.lock() {
+                    root_ids.extend(held.iter().cloned());
+                }
+            }
+            (groups.iter().find_map(|leaves| leaves.fault(now)), root_ids)
         })
-    }
-
-    fn root_ids(&self) -> BTreeSet<String> {
-        match &*self.0.lock() {
-            Held::Valid(_, root_ids) => root_ids.clone(),
-            Held::Unknown | Held::Lacking => BTreeSet::new(),
-        }
     }
 
     fn fault(&self, now: Timestamp) -> Option<String> {

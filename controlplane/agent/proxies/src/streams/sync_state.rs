@@ -16,11 +16,12 @@ pub(super) const PROXY_STREAMS: Call<StreamsQuery, Vec<ProxyStream>> = Call::new
 pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
     let stream = |record: &ProxyRecord, in_force: bool| {
         let (state, since_ms, refusal) = sync_state(record);
+        let agent = &record.identity.agent;
         ProxyStream {
             node: record.identity.node_name.as_str().into(),
             id: record.identity.node.as_str().into(),
             server: String::new(),
-            agent: record.identity.agent.chars().take(AGENT_MAX).collect(),
+            agent: if agent.len() <= AGENT_MAX { agent.clone() } else { agent.chars().take(AGENT_MAX).collect() },
             state,
             since: since_ms.and_then(|ms| i64::try_from(ms).ok()).map(|ms| Timestamp(ms.saturating_mul(1_000_000))),
             in_force,
