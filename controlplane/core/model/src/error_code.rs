@@ -65,7 +65,7 @@ codes! {
     UnknownService "unknown-service" "unknown service ID" "This agent has no such service"
         "Ask the agent with which the service is registered.",
     WrongMethod "method-not-allowed" "" "The endpoint does not take this method"
-        "Use a method of the header `Allow`.",
+        "Use a method listed in the `Allow` header.",
     SlowBody "body-timeout" "" "The body did not arrive in time"
         "Send the request again.",
     Conflict "conflict" "" "The request conflicts with stored data"
