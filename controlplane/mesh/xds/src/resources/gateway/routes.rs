@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use weft_mesh::authz::Expr;
 use weft_mesh::plan::{self, EdgeRoutes, RouteGroup, SharedHost};
-use weft_mesh::routing::Action;
+use weft_mesh::routing::{self, Action, MILLION};
 use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
@@ -74,10 +74,13 @@ impl Cache {
 }
 
 fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
+    let mut partial = Vec::new();
+    let routes = host.groups.iter().flat_map(|group| of_group(host, group, &mut partial, trust_domain)).collect();
+
     VirtualHost {
         name: host.name.clone(),
         domains: host.domains.iter().cloned().chain(host.absolute_domains()).collect(),
-        routes: host.groups.iter().flat_map(|group| of_group(host, group, trust_domain)).collect(),
+        routes,
         request_headers_to_add: action::added(&host.request_headers),
         request_headers_to_remove: host.request_headers.remove.clone(),
         response_headers_to_add: action::added(&host.response_headers),
@@ -88,7 +91,13 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
 }
 
 /// The Envoy routes of a group, each with the filter settings for its JWTs, address lists, body limit and gRPC-Web.
-fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) -> Vec<Route> {
+/// `partial` collects the host's routes that match only a share of requests, because the rest also reaches later groups.
+fn of_group(
+    host: &plan::VirtualHost,
+    group: &RouteGroup,
+    partial: &mut Vec<routing::Route>,
+    trust_domain: &str,
+) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
     let clusters = Clusters {
         protocol: group.protocol,
@@ -107,8 +116,12 @@ fn of_group(host: &plan::VirtualHost, group: &RouteGroup, trust_domain: &str) ->
     let require = rules(host.condition(group));
 
     let mut routes = Vec::new();
-    for (position, planned) in group.routes.iter().enumerate() {
-        let draw = Draw::new(&planned.criteria, &group.routes[..position]);
+    for planned in &group.routes {
+        let draw = Draw::new(&planned.criteria, partial);
+        if planned.criteria.share < MILLION {
+            partial.push(planned.clone());
+        }
+
         let mut planned = Cow::Borrowed(planned);
         if group.translates_grpc_web {
             planned.to_mut().criteria.include_grpc_web();
