@@ -9,6 +9,7 @@ import copy
 import json
 import os
 import re
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -27,6 +28,7 @@ APPLICATION_PORT = 9001
 UPSTREAM_PORT = 5000
 PUBLIC_PORT = 21000
 REQUESTS = 320
+TIMED_TURNS = 61
 RBAC = "envoy.filters.http.rbac"
 ROUTER = "envoy.filters.http.router"
 ENVOY_FLAGS = ["--concurrency", "1", "--disable-hot-restart", "--log-level", "error"]
@@ -201,11 +203,11 @@ def address(port: int) -> Json:
     return {"socket_address": {"address": "127.0.0.1", "port_value": port}}
 
 
-def with_pairs(bootstrap: Json, pairs: list[Pair]) -> Json:
+def with_pairs(bootstrap: Json, pairs: list[Pair], first: int = 0) -> Json:
     """One Envoy runs all pairs, each on its own ports, because it starts slowly under valgrind."""
     bootstrap = copy.deepcopy(bootstrap)
     resources = bootstrap.setdefault("static_resources", {})
-    for number, pair in enumerate(pairs):
+    for number, pair in enumerate(pairs, first):
         ports = [UPSTREAM_PORT + number, PUBLIC_PORT + number, APPLICATION_PORT]
         for hop, side in enumerate(copy.deepcopy(pair).sides()):
             name = f"hop-{ports[hop]}"
@@ -268,6 +270,32 @@ def count(options: argparse.Namespace, bootstrap: Json, pairs: list[Pair]) -> li
     return counts
 
 
+def cpu_microseconds(pid: int) -> float:
+    threads = Path(f"/proc/{pid}/task").iterdir()
+    return sum(int((thread / "schedstat").read_text().split()[0]) for thread in threads) / 1000
+
+
+def cpu_times(options: argparse.Namespace, groups: list[tuple[Json, list[Pair]]]) -> list[float]:
+    """The median microseconds of CPU time per request of each pair. The pairs take short turns, so noise affects all alike."""
+    pids: list[int] = []
+    for bootstrap, pairs in groups:
+        configuration = with_pairs(bootstrap, pairs, first=len(pids))
+        admin_port = 19001 + len(pids)
+        configuration["admin"] = {"address": address(admin_port)}
+        Path("pairs.json").write_text(json.dumps(configuration))
+        envoy = subprocess.Popen([options.envoy, "-c", "pairs.json", *ENVOY_FLAGS])
+        call(f"http://127.0.0.1:{admin_port}/ready")
+        pids += [envoy.pid] * len(pairs)
+
+    times: list[list[float]] = [[] for _ in pids]
+    for _ in range(TIMED_TURNS):
+        for number, pid in enumerate(pids):
+            before = cpu_microseconds(pid)
+            send(options, UPSTREAM_PORT + number, REQUESTS)
+            times[number].append((cpu_microseconds(pid) - before) / REQUESTS)
+    return [statistics.median(turns) for turns in times]
+
+
 def measure(options: argparse.Namespace) -> None:
     start_application()
     pairs = [configured_pair(options)]
@@ -276,8 +304,8 @@ def measure(options: argparse.Namespace) -> None:
         step(pairs[-1])
 
     bootstrap = without_agent(pairs[0].callee.bootstrap)
-    counts = count(options, bootstrap, pairs)
-    counts += count(options, {"admin": bootstrap["admin"]}, pairs[-1:])
+    groups = [(bootstrap, pairs), ({"admin": bootstrap["admin"]}, pairs[-1:])]
+    counts = cpu_times(options, groups) if options.time else [cost for group in groups for cost in count(options, *group)]
 
     print(f"{counts[-1]:6.1f}  minimal")
     for number, name in enumerate([*STEPS, "bootstrap"]):
@@ -292,6 +320,7 @@ def main() -> None:
     parser.add_argument("--protocol", choices=["http", "http2"], default="http")
     parser.add_argument("--http2-between", action="store_true", help="set HTTP2BetweenSidecars")
     parser.add_argument("--in-flight", type=int, default=1, help="the number of concurrent requests")
+    parser.add_argument("--time", action="store_true", help="measure microseconds of CPU time instead, on an idle machine")
     options = parser.parse_args()
 
     # When the first process of a PID namespace ends, the kernel ends all others.
