@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 # The CPU time from docs/development/builds.md, and an estimate of the part that more cores cannot shorten.
-cpu_minutes=22
+cpu_minutes=23
 serial_minutes=5
 
 cores=${CARGO_BUILD_JOBS:-$(nproc)}
