@@ -7,6 +7,7 @@ namespaces, and the paths get load in turn. The proxies share one core, and the 
 
 import argparse
 import itertools
+import itertools
 import json
 import os
 import pwd
@@ -241,8 +242,14 @@ def make_calls(path: CallPath, load: str) -> list[int]:
         sys.exit(f"calls on the path {path.name} have failed: {printed}")
 
     log = next(Path("calls").iterdir())
-    times = [int(line.split()[2]) for line in log.read_text().splitlines()]
+    rows = [line.split() for line in log.read_text().splitlines()]
     log.unlink()
+
+    times = [int(row[2]) for row in rows]
+    if "--connect" in load.split():
+        # pgbench leaves the time to connect out. Its one client begins a call when the previous one ends.
+        ends = [int(row[4]) * 1_000_000 + int(row[5]) for row in rows]
+        times[1:] = [end - previous for previous, end in itertools.pairwise(ends)]
     return times
 
 
