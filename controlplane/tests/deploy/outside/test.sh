@@ -95,6 +95,7 @@ step 'intention suggest'
 # The connections of psql and ssh have no name, so the operator puts it in the place of the address.
 sed -i 's/"10.81.0.3"/"db.test"/; s/"10.81.0.4"/"git.test"/' outside/service-defaults/*
 step apply | tail -n 3
+for host in db.test git.test; do until_ok sh -c "weft edges --outside --remembered | grep $host"; done
 step operator
 browse www.test >/dev/null
 for host in {100..149}; do [ "$(https https://many.test --resolve "many.test:443:10.81.0.$host")" = "served by 10.81.0.$host" ]; done
