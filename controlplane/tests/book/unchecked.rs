@@ -10,9 +10,7 @@ pub(crate) fn fault(line: &str) -> Option<&'static str> {
 
         let is_condition = ["if", "elif", "while", "until"].contains(first)
             || words.contains(&"||")
-            || words
-                .windows(2)
-                .any(|pair| pair[0] == "&&" && ["exit", "break", "continue", "return"].contains(&pair[1]));
+            || words.windows(2).any(|pair| pair[0] == "&&" && ["exit", "continue", "return"].contains(&pair[1]));
         if is_condition {
             continue;
         }
@@ -43,7 +41,13 @@ fn without_quotes(line: &str) -> String {
 
 #[test]
 fn a_check_that_cannot_fail_is_refused() {
-    for line in ["! weft proxies | grep x", "true; ! grep x", "for a in b; do ! grep x; done", "grep x && grep y"] {
+    for line in [
+        "! weft proxies | grep x",
+        "true; ! grep x",
+        "for a in b; do ! grep x; done",
+        "grep x && grep y",
+        "for a in b; do grep x && break; done",
+    ] {
         assert!(crate::markdown::blocks(&format!("<!-- sh\n{line}\n-->\n")).is_err(), "{line}");
     }
     for line in
