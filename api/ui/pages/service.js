@@ -271,8 +271,10 @@ function intentions(name) {
 /** @returns {Tab} */
 function configuration(name) {
   const kinds = ['proxy-defaults', 'service-defaults', 'service-router', 'service-splitter', 'service-resolver'];
-  const entries = kinds
-    .flatMap((kind) => endpoints.entries(kind).value ?? [])
+  const answers = kinds.map((kind) => endpoints.entries(kind));
+  const unanswered = answers.find((answer) => answer.value === undefined);
+  const entries = answers
+    .flatMap((answer) => answer.value ?? [])
     .filter((entry) => entry.Kind === kinds[0] || entry.Name === name);
   const [roots, sidecar] = [endpoints.roots().value, endpoints.sidecars(name).value?.[0]];
   const root = roots?.Roots.find((root) => root.Active);
@@ -296,13 +298,14 @@ function configuration(name) {
       ['Root certificate', root && `${root.Name}, valid until ${clock(root.NotAfter)}`],
     ]);
   const create = html`<a href=${href(['config', 'service-defaults', name])}>edit service-defaults</a>`;
+  const none = html`<p class="muted">None: the service has the default settings.</p>`;
   return {
     commands: entries.map(({ Kind, Name }) => weft('config read', `--kind=${Kind}`, `--name=${Name}`)),
     body: html`
       ${shown(endpoints.chain(name), summary)}
       ${section(
         'Config entries that apply',
-        entries.length ? entries.map(entry) : html`<p class="muted">None: the service has the default settings.</p>`,
+        [entries.map(entry), shown(unanswered ?? answers[0], () => (entries.length ? nothing : none))],
         create,
       )}
       ${
