@@ -7,7 +7,6 @@ namespaces, and the paths get load in turn. The proxies share one core, and the 
 
 import argparse
 import itertools
-import itertools
 import json
 import os
 import pwd
