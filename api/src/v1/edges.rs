@@ -105,7 +105,9 @@ pub(crate) async fn summary(call: ApiCall) -> ApiResult {
 
 /// Keeps the busiest edges, the troubled ones, and those from gateways, which have no other metrics.
 fn keep_notable(edges: &mut Vec<ObservedEdge>, gateways: &BTreeSet<&ServiceName>) {
-    let mut ranking: Vec<_> = edges.iter().map(|edge| Reverse(edge.stats.requests)).zip(0_usize..).collect();
+    // TCP calls have no requests, but must precede the edges that were idle in the window.
+    let rank = |edge: &ObservedEdge| Reverse((edge.stats.requests, unused::is_used(&edge.stats)));
+    let mut ranking: Vec<_> = edges.iter().map(rank).zip(0_usize..).collect();
     ranking.sort_unstable();
     let busiest: BTreeSet<_> = ranking.into_iter().take(BRIEF_EDGES).map(|(_, position)| position).collect();
 
@@ -319,5 +321,10 @@ mod tests {
 
         keep_notable(&mut edges, &BTreeSet::from([&ServiceName::from("s40")]));
         assert!(edges.iter().map(|edge| edge.stats.requests).eq([20, 30, 40].into_iter().chain(600..1000)));
+
+        let mut idle: Vec<_> = (0..1000).map(|_| edge(0)).collect();
+        idle[999].stats.connections_opened = 1;
+        keep_notable(&mut idle, &BTreeSet::new());
+        assert_eq!(idle.last().map(|edge| edge.stats.connections_opened), Some(1));
     }
 }
