@@ -53,13 +53,13 @@ async fn read(connection: &Connection) -> Result<Report, Failure> {
         return Ok(Report { parts: vec![outage], is_complete: true });
     }
 
-    // These are the slow reads in a large mesh, and a server has a queue for each of the three.
-    let mesh = async {
-        let topology = client.get("/v1/weft/topology").param("brief", "").send().await;
-        (topology, Traffic::read(client, connection).await)
-    };
-    let (findings, usage, (answer, mut traffic)) =
-        futures::join!(client.get("/v1/weft/lint").read::<Vec<_>>(), limits::read(client), mesh);
+    // These are the slow reads in a large mesh. The server works on the next one while an answer is being parsed.
+    let (findings, usage, mut traffic, answer) = futures::join!(
+        client.get("/v1/weft/lint").read::<Vec<_>>(),
+        limits::read(client),
+        Box::pin(Traffic::read(client, connection)),
+        client.get("/v1/weft/topology").param("brief", "").send()
+    );
 
     let answer = answer.context("Error listing services")?;
     let mut topology: Topology = answer.read().context("Error listing services")?;
@@ -139,12 +139,13 @@ impl Traffic {
             proxies = proxies.param("brief", "");
         }
 
-        Self {
-            edges: edges().param("window", WINDOW).read().await,
-            newest: edges().param("window", "10s").read().await.unwrap_or_default(),
-            refusals: client.get("/v1/weft/refusals").param("window", WINDOW).read().await,
-            proxies: proxies.read().await,
-        }
+        let (edges, newest, refusals, proxies) = futures::join!(
+            edges().param("window", WINDOW).read::<EdgesAnswer>(),
+            edges().param("window", "10s").read::<EdgesAnswer>(),
+            client.get("/v1/weft/refusals").param("window", WINDOW).read::<RefusalsAnswer>(),
+            proxies.read::<AllProxies>(),
+        );
+        Self { edges, newest: newest.unwrap_or_default(), refusals, proxies }
     }
 
     /// Keeps the calls and proxies that involve a shown service.
