@@ -352,6 +352,9 @@ impl<'a> Context<'a> {
 
     /// Whether a name is among [`Self::registered`], without a scan of the catalog.
     fn is_registered(&self, service: &ServiceName) -> bool {
+        if let Some(registered) = self.registered.get() {
+            return registered.contains(service);
+        }
         self.view.mesh_registrations(service).next().is_some() || !self.view.instances(service).is_empty()
     }
 
@@ -384,6 +387,8 @@ pub fn lint(
     let groups = replicas::groups(&[view], proxies);
     let sampling = Mesh::sampling(mesh.scope(), sample(view, &groups));
     let mut context = Context::new(&sampling, view, others, allows);
+    // Later checks need all names anyway, and with them the earlier ones need not search the catalog.
+    context.registered = OnceCell::from(registered(view));
 
     let mut findings = BTreeSet::from_iter(remote::not_checked(&context));
     for entry in KINDS.iter().flat_map(|row| view.config_entries(row.kind)).map(|entry| entry.value) {

@@ -54,7 +54,7 @@ fn of_registrations(context: &Context<'_>) -> Vec<Finding> {
 
     let mut findings = Vec::new();
     for sidecar in context.view.registered_services().filter(|service| service.kind == ServiceKind::ConnectProxy) {
-        let Some(proxy) = &sidecar.proxy else {
+        let Some(proxy) = sidecar.proxy.as_ref().filter(|proxy| !proxy.config.is_empty()) else {
             continue;
         };
 
