@@ -60,7 +60,7 @@ impl Probers {
 
     /// The IDs of the roots that have issued the certificates of a proxy.
     pub(super) fn leaf_roots(&self, id: &ProxyId) -> Vec<&str> {
-        self.proxies.get(id).into_iter().flat_map(|proxy| &proxy.row.leaf_roots).map(String::as_str).collect()
+        self.proxies.get(id).into_iter().flat_map(|proxy| proxy.row.leaf_roots.iter()).map(String::as_str).collect()
     }
 
     fn proxy(&self, id: &ProxyId) -> Result<&Proxy, Problem> {

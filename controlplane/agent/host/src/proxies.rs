@@ -98,8 +98,8 @@ pub struct ProxyStream {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate_fault: Option<String>,
     /// The IDs of the roots that have signed its leaves.
-    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
-    pub leaf_roots: std::collections::BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub leaf_roots: Arc<BTreeSet<String>>,
     /// The stream's element of [`ProxyLedger::proxies`].
     pub record: Option<Value>,
 }

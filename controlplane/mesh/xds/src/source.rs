@@ -112,7 +112,7 @@ pub type Notices = Arc<dyn Fn() -> Vec<Notice> + Send + Sync>;
 /// Returns why a certificate of a stream's proxy cannot be used now. Can be called from any thread at any time.
 ///
 /// The IDs of the roots of its leaves follow.
-pub type CertificateFault = Arc<dyn Fn() -> (Option<String>, std::collections::BTreeSet<String>) + Send + Sync>;
+pub type CertificateFault = Arc<dyn Fn() -> (Option<String>, Arc<std::collections::BTreeSet<String>>) + Send + Sync>;
 
 /// The reason why the server refuses or ends an ADS stream.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

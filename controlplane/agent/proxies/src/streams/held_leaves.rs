@@ -22,7 +22,7 @@ enum Held {
     Lacking,
     /// All leaves are valid during this time.
     /// With the IDs of their roots.
-    Valid(Range<Timestamp>, BTreeSet<String>),
+    Valid(Range<Timestamp>, Arc<BTreeSet<String>>),
 }
 
 impl HeldLeaves {
@@ -30,7 +30,7 @@ impl HeldLeaves {
     pub(super) fn set(&self, leaves: impl IntoIterator<Item = (Range<Timestamp>, String)>) {
         let (validities, roots): (Vec<_>, Vec<_>) = leaves.into_iter().unzip();
         let common = validities.into_iter().reduce(|one, other| one.start.max(other.start)..one.end.min(other.end));
-        *self.0.lock() = common.map_or(Held::Unknown, |time| Held::Valid(time, BTreeSet::from_iter(roots)));
+        *self.0.lock() = common.map_or(Held::Unknown, |time| Held::Valid(time, Arc::new(BTreeSet::from_iter(roots))));
     }
 
     /// Records that a leaf could not be issued. A proxy that has one keeps it.
@@ -45,14 +45,19 @@ impl HeldLeaves {
     pub(super) fn reader(groups: [Self; 2]) -> source::CertificateFault {
         Arc::new(move || {
             let now = weft_host::now();
-            let mut root_ids = BTreeSet::new();
-            for leaves in &groups {
-                if let Held::Valid(_, held) = &*leaves.0.lock() {
-                    root_ids.extend(held.iter().cloned());
-                }
-            }
-            (groups.iter().find_map(|leaves| leaves.fault(now)), root_ids)
+            let root_ids = groups
+                .iter()
+                .filter_map(Self::root_ids)
+                .reduce(|one, other| Arc::new(one.union(&other).cloned().collect()));
+            (groups.iter().find_map(|leaves| leaves.fault(now)), root_ids.unwrap_or_default())
         })
+    }
+
+    fn root_ids(&self) -> Option<Arc<BTreeSet<String>>> {
+        match &*self.0.lock() {
+            Held::Valid(_, ids) => Some(Arc::clone(ids)),
+            Held::Unknown | Held::Lacking => None,
+        }
     }
 
     fn fault(&self, now: Timestamp) -> Option<String> {
@@ -89,5 +94,24 @@ impl OwnLeaves {
         let new = HeldLeaves::default();
         table.insert(proxy.clone(), Arc::downgrade(&new.0));
         new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reader_returns_the_current_roots_of_both_groups() {
+        let groups = [HeldLeaves::default(), HeldLeaves::default()];
+        let read = HeldLeaves::reader(groups.clone());
+        assert!(read().1.is_empty());
+
+        for (group, root, expected) in [(1, "a", vec!["a"]), (0, "b", vec!["a", "b"]), (1, "b", vec!["b"])] {
+            groups[group].set([(Timestamp(0)..Timestamp(i64::MAX), root.to_owned())]);
+            let (fault, roots) = read();
+            assert_eq!(fault, None);
+            assert_eq!(Vec::from_iter(roots.iter().map(String::as_str)), expected);
+        }
     }
 }

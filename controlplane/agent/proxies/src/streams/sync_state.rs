@@ -1,5 +1,7 @@
 //! Reports the xDS streams of this server to the server that lists the proxies of the whole cluster.
 
+use std::sync::Arc;
+
 use weft_calls::Call;
 use weft_host::{ProxyStream, StreamsQuery};
 use weft_model::Timestamp;
@@ -27,7 +29,7 @@ pub(super) fn answer(ledger: &Ledger, query: StreamsQuery) -> Vec<ProxyStream> {
             in_force,
             refusal,
             certificate_fault: record.certificate_fault.clone(),
-            leaf_roots: record.leaf_roots.clone(),
+            leaf_roots: Arc::clone(&record.leaf_roots),
             record: query.records.then(|| weft_codec::json::value(record)),
         }
     };

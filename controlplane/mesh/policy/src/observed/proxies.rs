@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -66,7 +67,7 @@ pub struct ProxyRow {
     pub revoked: bool,
     /// The IDs of the roots that have issued its certificates.
     #[serde(skip)]
-    pub leaf_roots: BTreeSet<String>,
+    pub leaf_roots: Arc<BTreeSet<String>>,
     /// A refusal can quote resources, so it needs the permission for them.
     #[serde(skip)]
     pub shows_refusal: bool,

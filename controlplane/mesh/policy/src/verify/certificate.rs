@@ -59,7 +59,7 @@ mod tests {
             ("connect-proxy", None, Some(Outcome::Unknown)),
             ("mesh-gateway", None, None),
         ] {
-            let leaf_roots = root.into_iter().map(str::to_owned).collect();
+            let leaf_roots = root.into_iter().map(str::to_owned).collect::<BTreeSet<_>>().into();
             let row = ProxyRow { kind: kind.into(), leaf_roots, ..ProxyRow::default() };
             let problem = check(&id, &row, &["new".to_owned()].into()).err();
             assert_eq!(problem.map(|problem| problem.outcome), expected, "{kind} {root:?}");

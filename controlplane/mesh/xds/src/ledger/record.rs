@@ -1,7 +1,7 @@
 //! The ledger's record of one ADS stream. The REST API returns it as JSON.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -67,7 +67,7 @@ pub struct ProxyRecord<P = Protocol> {
     pub certificate_fault: Option<String>,
     /// The IDs of the roots that have signed its leaves.
     #[serde(skip)]
-    pub leaf_roots: std::collections::BTreeSet<String>,
+    pub leaf_roots: Arc<BTreeSet<String>>,
     /// The changes to the proxy's resources that the proxy does not have yet.
     #[serde(skip)]
     pub(super) unsettled: UnsettledChanges,
@@ -133,7 +133,7 @@ impl ProxyRecord {
             types: BTreeMap::new(),
             notices: Vec::new(),
             certificate_fault: None,
-            leaf_roots: Default::default(),
+            leaf_roots: Arc::default(),
             unsettled: UnsettledChanges::default(),
         }
     }
