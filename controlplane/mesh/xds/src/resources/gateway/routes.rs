@@ -8,14 +8,14 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 use weft_mesh::authz::Expr;
 use weft_mesh::plan::{self, EdgeRoutes, RouteGroup, SharedHost};
-use weft_mesh::routing::{self, Action, MILLION};
+use weft_mesh::routing::Action;
 use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
 use crate::resources::agent_log;
 use crate::resources::filter::{body_limit, grpc_web, jwt_authn, ratelimit, rbac};
 use crate::resources::route::action::{self, Clusters};
-use crate::resources::route::draw::Draw;
+use crate::resources::route::draw::EarlierShares;
 use crate::set::Resource;
 
 /// The encodings of the virtual hosts that plans have.
@@ -74,8 +74,8 @@ impl Cache {
 }
 
 fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
-    let mut partial = Vec::new();
-    let routes = host.groups.iter().flat_map(|group| of_group(host, group, &mut partial, trust_domain)).collect();
+    let mut earlier = EarlierShares::default();
+    let routes = host.groups.iter().flat_map(|group| of_group(host, group, &mut earlier, trust_domain)).collect();
 
     VirtualHost {
         name: host.name.clone(),
@@ -91,11 +91,11 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
 }
 
 /// The Envoy routes of a group, each with the filter settings for its JWTs, address lists, body limit and gRPC-Web.
-/// `partial` collects the host's routes that match only a share of requests, because the rest also reaches later groups.
+/// `earlier` collects the host's routes that match only a share of requests, because the rest also reaches later groups.
 fn of_group(
     host: &plan::VirtualHost,
     group: &RouteGroup,
-    partial: &mut Vec<routing::Route>,
+    earlier: &mut EarlierShares,
     trust_domain: &str,
 ) -> Vec<Route> {
     let name = |target: &Target| group.clusters.get(target).map(|id| id.name(trust_domain)).unwrap_or_default();
@@ -117,10 +117,7 @@ fn of_group(
 
     let mut routes = Vec::new();
     for planned in &group.routes {
-        let draw = Draw::new(&planned.criteria, partial);
-        if planned.criteria.share < MILLION {
-            partial.push(planned.clone());
-        }
+        let draw = earlier.draw(&planned.criteria);
 
         let mut planned = Cow::Borrowed(planned);
         if group.translates_grpc_web {

@@ -3,7 +3,9 @@
 //! A proxy draws one random number for a request, and takes it modulo each denominator or total weight. So a route only
 //! sees the numbers that its own match accepts and that earlier matches leave over.
 
-use weft_mesh::routing::{Criteria, MILLION, Route};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use weft_mesh::routing::{Criteria, MILLION};
 use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::kind::fractional_percent::DenominatorType;
 
@@ -12,29 +14,62 @@ use crate::resources::common::millionths;
 /// One percent in millionths, and also the usual total weight of a split.
 const PERCENT: u32 = 10_000;
 
+/// All moduli for which [`Draw::is_uniform`] is exact.
+const MODULI: [u32; 3] = [100, PERCENT, MILLION];
+
+/// The shares of a host's routes so far. Conditions are criteria with the full share.
+#[derive(Default)]
+pub(in crate::resources) struct EarlierShares {
+    unconditional: BTreeSet<u32>,
+    by_conditions: HashMap<Criteria, BTreeSet<u32>>,
+    /// Shares that the same [`MODULI`] divide have the same effect on routes with other conditions, so only the lowest
+    /// matters. Each list has the two lowest with different conditions, because one may have those of the next route.
+    lowest: BTreeMap<[bool; 3], Vec<(u32, Criteria)>>,
+}
+
+impl EarlierShares {
+    /// Adds the next route, and returns its draw.
+    pub(in crate::resources) fn draw(&mut self, own: &Criteria) -> Draw {
+        let end = own.share;
+        let conditions = Criteria { share: MILLION, ..own.clone() };
+
+        let covering = self.by_conditions.get(&conditions).into_iter().chain([&self.unconditional]);
+        let start = covering.filter_map(|shares| shares.range(..end).next_back().copied()).max().unwrap_or(0);
+        let others = self.lowest.values().flatten().filter(|(share, other)| *share < end && *other != conditions);
+        let other_starts = others.map(|(share, _)| *share).collect();
+
+        if end < MILLION {
+            self.insert(end, conditions);
+        }
+        Draw { start, end, other_starts }
+    }
+
+    fn insert(&mut self, share: u32, conditions: Criteria) {
+        if conditions == Criteria::any() {
+            self.unconditional.insert(share);
+            return;
+        }
+
+        let lowest = self.lowest.entry(MODULI.map(|modulus| share.is_multiple_of(modulus))).or_default();
+        lowest.push((share, conditions.clone()));
+        lowest.sort();
+        lowest.dedup_by(|(_, later), (_, earlier)| later == earlier);
+        lowest.truncate(2);
+
+        self.by_conditions.entry(conditions).or_default().insert(share);
+    }
+}
+
 /// The random numbers, modulo a million, with which requests take a route.
 pub(in crate::resources) struct Draw {
     start: u32,
     end: u32,
-    /// Where the numbers start instead for requests that also match an earlier route with other conditions.
+    /// Where the numbers start instead for requests that also match an earlier route with other conditions. Starts
+    /// with the same effect as a listed one may be missing.
     other_starts: Vec<u32>,
 }
 
 impl Draw {
-    pub(in crate::resources) fn new(own: &Criteria, earlier: &[Route]) -> Self {
-        let mut draw = Self { start: 0, end: own.share, other_starts: Vec::new() };
-        for criteria in earlier.iter().map(|route| &route.criteria).filter(|criteria| criteria.share < own.share) {
-            let share = criteria.share;
-            let covering = [Criteria { share, ..own.clone() }, Criteria { share, ..Criteria::any() }];
-            if covering.contains(criteria) {
-                draw.start = draw.start.max(share);
-            } else {
-                draw.other_starts.push(share);
-            }
-        }
-        draw
-    }
-
     /// Whether all remainders of `modulus` are equally frequent among the numbers.
     fn is_uniform(&self, modulus: u32) -> bool {
         [self.start, self.end].iter().chain(&self.other_starts).all(|bound| bound.is_multiple_of(modulus))
@@ -80,21 +115,37 @@ impl Draw {
 
 #[cfg(test)]
 mod tests {
-    use weft_mesh::routing::{Action, PathCriterion, Respond};
+    use weft_mesh::routing::PathCriterion;
 
     use super::*;
 
+    fn criteria(path: &str, share: u32) -> Criteria {
+        Criteria { share, path: PathCriterion::Prefix(path.to_owned()), ..Criteria::any() }
+    }
+
     /// The draw of a route for `/a` with the share `end`, after a route for `path` with the share `start`.
     fn after(path: &str, start: u32, end: u32) -> Draw {
-        let criteria =
-            |path: &str, share| Criteria { share, path: PathCriterion::Prefix(path.to_owned()), ..Criteria::any() };
-        let earlier = Route {
-            name: String::new(),
-            criteria: criteria(path, start),
-            callers: Vec::new(),
-            action: Action::Respond(Respond { status: 200, body: String::new(), headers: Vec::new() }),
-        };
-        Draw::new(&criteria("/a", end), &[earlier])
+        let mut earlier = EarlierShares::default();
+        earlier.draw(&criteria(path, start));
+        earlier.draw(&criteria("/a", end))
+    }
+
+    #[test]
+    fn a_draw_has_the_highest_covering_share_and_the_lowest_other_shares() {
+        let mut earlier = EarlierShares::default();
+        for (path, share, start, other_starts) in [
+            ("/a", 100_000, 0, vec![]),
+            ("/a", 200_000, 100_000, vec![]),
+            ("/b", 300_000, 0, vec![100_000]),
+            ("/c", 400_000, 0, vec![100_000, 300_000]),
+            ("/a", 300_000, 200_000, vec![]),
+            ("/", 350_000, 0, vec![100_000, 300_000]),
+            ("/d", 505_000, 350_000, vec![100_000, 300_000]),
+            ("/a", MILLION, 350_000, vec![505_000, 300_000]),
+        ] {
+            let draw = earlier.draw(&criteria(path, share));
+            assert_eq!((draw.start, draw.other_starts), (start, other_starts), "{share} of {path}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier, MaxStreamDuration};
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
 
-use self::draw::Draw;
+use self::draw::EarlierShares;
 use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
 use super::filter::{ratelimit, rbac, rule, unused};
@@ -135,8 +135,9 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
     };
 
     let mut routes = Vec::new();
-    for (position, route) in table.routing.routes.iter().enumerate() {
-        let draw = Draw::new(&route.criteria, &table.routing.routes[..position]);
+    let mut earlier = EarlierShares::default();
+    for route in &table.routing.routes {
+        let draw = earlier.draw(&route.criteria);
         routes.extend(action::routes(route, &draw, &clusters));
     }
 
