@@ -12,7 +12,9 @@ use weft_model::Command;
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::intention::DefaultPolicy;
 use weft_proto::Message as _;
+use weft_proto::envoy::kind::fractional_percent::DenominatorType;
 use weft_proto::envoy::route::RouteConfiguration;
+use weft_proto::envoy::route::route::Action;
 use weft_state::{State, StateView, count_queries};
 use weft_xds::resources::{ProxyCompiler, SharedResources};
 use weft_xds::set::{Resource, ResourceType};
@@ -55,6 +57,40 @@ fn a_write_of_one_route_costs_the_same_with_ten_times_the_hosts() {
     });
     assert_eq!(small, large);
     assert_eq!(small[0].0, 2, "one host and its table");
+}
+
+#[test]
+fn a_mirror_copies_its_share_of_the_requests_that_an_earlier_rule_leaves_over() {
+    let router = |name: &str, http: Value| {
+        let destination = json!({ "Mirror": [{ "Service": "shadow", "Percent": 10 }] });
+        let routes = json!([{ "Match": { "HTTP": http }, "Destination": destination }]);
+        json!({ "Kind": "service-router", "Name": name, "Routes": routes })
+    };
+    let entries = [
+        router("first", json!({ "PathPrefix": "/a", "Percent": 20 })),
+        router("second", json!({ "PathPrefix": "/a" })),
+        json!({
+            "Kind": "http-route", "Name": "shop", "Parents": [{ "Name": "edge" }], "Hostnames": ["h0.test"],
+            "Meta": { "weft-service-routers": "true" },
+            "Rules": [{ "Services": [{ "Name": "first" }] }, { "Services": [{ "Name": "second" }] }],
+        }),
+    ];
+    let gateway = Gateway::with(entries.into_iter());
+    gateway.assert_current();
+
+    let encoded = gateway.stream.compiled().get(ResourceType::RouteConfiguration, "8080").unwrap();
+    let table = RouteConfiguration::decode(encoded.body().clone()).unwrap();
+    let mut fractions = Vec::new();
+    for route in table.virtual_hosts.iter().flat_map(|host| &host.routes) {
+        let Some(Action::Route(action)) = &route.action else { continue };
+        for mirror in &action.request_mirror_policies {
+            let fraction = mirror.runtime_fraction.as_ref().unwrap().default_value.as_ref().unwrap();
+            fractions.push((fraction.numerator, DenominatorType::try_from(fraction.denominator).unwrap()));
+        }
+    }
+
+    // The second rule only sees random numbers from 200,000, so 100,000 of a million would copy nothing.
+    assert_eq!(fractions, [(10, DenominatorType::Hundred); 2]);
 }
 
 proptest! {
