@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use tempfile::TempDir;
 use tokio::runtime::Handle;
 
@@ -98,6 +98,9 @@ impl Rounds {
 }
 
 pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: bool) -> anyhow::Result<()> {
+    let needs_envoy = ["reporting", "names"].contains(&cases);
+    ensure!(envoy.is_some() || !needs_envoy, "--case {cases} needs --envoy");
+
     let cores = Cores::split()?;
     let setup = BenchSetup { weft, agent: Agent::start(&AgentBinary::Weft(weft.to_owned())).await?, cores };
     let generator = cores.generator()?;
@@ -109,7 +112,7 @@ pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: b
     let mut outcome = compare(&setup, &ProxyKind::all(envoy), cases, generator.handle(), rounds).await;
     if let Some(envoy) = envoy
         && outcome.is_ok()
-        && ["reporting", "names"].contains(&cases)
+        && needs_envoy
     {
         let kind = if cases == "names" { ProxyKind::NamingEnvoy } else { ProxyKind::Envoy }(envoy.to_owned());
         outcome = reporting::compare(&setup, (kind, envoy), generator.handle(), short).await;
