@@ -7,9 +7,10 @@ use weft_model::discovery_chain::{CompiledChain, CompiledResolver, CompiledRoute
 use weft_model::{Timeout, re2};
 
 use super::forward::millis;
+use super::percent::TakenShares;
 use super::{
-    Action, Balance, Criteria, Destination, Fault, Forward, HashPolicy, HeaderEdits, Leg, MILLION, Mirror, Redirect,
-    Respond, Retries, Rewrite, Route, Routing, SHARES, TargetPolicy, Timeouts, millionths,
+    Action, Balance, Criteria, Destination, Fault, Forward, HashPolicy, HeaderEdits, Leg, Mirror, Redirect, Respond,
+    Retries, Rewrite, Route, Routing, SHARES, TargetPolicy, Timeouts, millionths,
 };
 use super::{cors, sticky};
 use crate::Notice;
@@ -33,19 +34,20 @@ pub(crate) fn compile(chain: &CompiledChain, defaults: Defaults, notices: &mut V
         let route = Route { name: String::new(), criteria: Criteria::any(), callers: Vec::new(), action };
         routes = sticky::apply(route, start.sticky.as_ref());
     }
+    let mut taken = TakenShares::default();
     for (position, route) in start.routes.iter().enumerate() {
         let is_last = position + 1 == start.routes.len();
         let place = if is_last { "default".to_owned() } else { position.to_string() };
-        for compiled in compiler.route(&place, route) {
+        let mut variants = compiler.route(&place, route);
+        taken.include(&mut variants);
+        for compiled in variants {
             routes.push(compiled);
             policies.push(route.definition.cors.as_ref());
         }
     }
 
-    // Drop the last routes before the default one if there are too many weighted targets. Then make the percentages of
-    // equal matches cumulative, because a proxy draws one random number for all routes.
+    // Drop the last routes before the default one if there are too many weighted targets.
     limit_legs(&mut routes, &mut compiler.ignored);
-    add_earlier_shares(&mut routes);
 
     // The default route has no CORS policy, and may have taken the place of a removed route.
     policies.truncate(routes.len().saturating_sub(1));
@@ -80,27 +82,6 @@ fn limit_legs(routes: &mut Vec<Route>, ignored: &mut Vec<String>) {
         ignored.push(format!("the routes from Routes[{fitting}] on have no effect: {reason} {LEGS_MAX} destinations"));
         routes.truncate(fitting);
         routes.push(default);
-    }
-}
-
-/// A proxy draws one random number for each request, with which it decides about all routes. So a share of what an
-/// earlier route with the same conditions leaves over begins where the share of that route ends.
-fn add_earlier_shares(routes: &mut [Route]) {
-    for position in 0..routes.len() {
-        let (before, rest) = routes.split_at_mut(position);
-        let Some(route) = rest.first_mut().filter(|route| route.criteria.share < MILLION) else { continue };
-        let is_same = |earlier: &&Route| {
-            let share = route.criteria.share;
-            earlier.callers == route.callers
-                && earlier.criteria.share < MILLION
-                && Criteria { share, ..earlier.criteria.clone() } == route.criteria
-        };
-        if let Some(earlier) = before.iter().rev().find(is_same) {
-            let taken = u64::from(earlier.criteria.share);
-            let share = u64::from(route.criteria.share);
-            let end = taken + (u64::from(MILLION) - taken) * share / u64::from(MILLION);
-            route.criteria.share = u32::try_from(end).unwrap_or(MILLION);
-        }
     }
 }
 
@@ -285,7 +266,6 @@ pub(crate) fn shares(weights: &[f64]) -> Vec<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::routing::PathCriterion;
 
     #[test]
     fn shares_add_up() {
@@ -293,24 +273,5 @@ mod tests {
         assert_eq!(shares(&[33.33, 33.33, 33.33]), [3334, 3333, 3333]);
         assert_eq!(shares(&[99.99, 0.01, 0.0]), [9999, 1, 0]);
         assert_eq!(shares(&[0.0]), [0]);
-    }
-
-    #[test]
-    fn a_share_begins_where_that_of_an_earlier_route_ends() {
-        let route = |percent, path: &str| Route {
-            name: String::new(),
-            criteria: Criteria {
-                share: millionths(percent),
-                path: PathCriterion::Exact(path.to_owned()),
-                ..Criteria::any()
-            },
-            callers: Vec::new(),
-            action: Action::Respond(Respond { status: 200, body: String::new(), headers: Vec::new() }),
-        };
-        let half = Some(50.0);
-        let mut routes =
-            [route(half, "/a"), route(half, "/b"), route(half, "/a"), route(Some(10.0), "/a"), route(None, "/a")];
-        add_earlier_shares(&mut routes);
-        assert_eq!(routes.map(|route| route.criteria.share), [500_000, 500_000, 750_000, 775_000, MILLION]);
     }
 }

@@ -16,6 +16,7 @@ mod decide;
 mod default_timeout;
 mod forward;
 pub(crate) mod http_route;
+pub(crate) mod percent;
 mod reply;
 mod sticky;
 

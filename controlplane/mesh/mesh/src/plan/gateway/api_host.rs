@@ -14,6 +14,7 @@ use crate::Notice;
 use crate::defaults::Defaults;
 use crate::gateway::hosts;
 use crate::routing::http_route;
+use crate::routing::percent::chain_routers;
 
 /// The providers that routes name; see [`EdgeTokens::choices`](super::EdgeTokens::choices).
 pub(super) type Choices = BTreeSet<BTreeSet<String>>;
@@ -52,7 +53,8 @@ pub(super) fn plan<'r>(
 
     // The sort is stable, so that the older route and the earlier rule win among equal matches.
     groups.sort_by_key(|(rank, _)| *rank);
-    let groups: Vec<_> = groups.into_iter().map(|(_, group)| group).collect();
+    let mut groups: Vec<_> = groups.into_iter().map(|(_, group)| group).collect();
+    chain_routers(groups.iter_mut().map(|group| &mut group.routes));
 
     let choices = groups.iter().map(RouteGroup::providers).filter(|providers| !providers.is_empty()).collect();
     let host =

@@ -9,6 +9,7 @@ use super::{refusal, without_effect};
 use crate::Notice;
 use crate::authz::is_grpc_metadata;
 use crate::plan::RouteTable;
+use crate::routing::percent::TakenShares;
 use crate::routing::{
     Action, Criteria, Forward, Hashed, HeaderCriterion, HeaderEdits, Leg, Matcher, PathCriterion, Respond, Retries,
     Route, Timeouts,
@@ -24,7 +25,14 @@ const TIMEOUT_MS_MAX: u64 = 9_999_999_000;
 const RETRIES_MAX: u32 = i32::MAX.unsigned_abs() - 1;
 
 pub(super) fn of(table: &RouteTable, about: &str, notices: &mut Vec<Notice>) -> Vec<Route> {
-    table.routing.routes.iter().filter_map(|spec| route(spec, table, about, notices)).collect()
+    let mut taken = TakenShares::default();
+    let mut routes = Vec::new();
+    for spec in &table.routing.routes {
+        let Some(mut converted) = route(spec, table, about, notices) else { continue };
+        converted.criteria.share = taken.exclude(spec);
+        routes.push(converted);
+    }
+    routes
 }
 
 /// gRPC fails a call with `UNAVAILABLE` if its route does not forward.

@@ -93,6 +93,28 @@ fn a_mirror_copies_its_share_of_the_requests_that_an_earlier_rule_leaves_over() 
     assert_eq!(fractions, [(10, DenominatorType::Hundred); 2]);
 }
 
+#[test]
+fn a_percent_match_takes_its_share_of_the_requests_that_an_earlier_rule_leaves_over() {
+    let router = |name: &str| {
+        let routes = json!([{ "Match": { "HTTP": { "PathPrefix": "/d", "Percent": 50 } } }]);
+        json!({ "Kind": "service-router", "Name": name, "Routes": routes })
+    };
+    let shop = json!({
+        "Kind": "http-route", "Name": "shop", "Parents": [{ "Name": "edge" }], "Hostnames": ["h0.test"],
+        "Meta": { "weft-service-routers": "true" },
+        "Rules": [{ "Services": [{ "Name": "first" }] }, { "Services": [{ "Name": "second" }] }],
+    });
+    let gateway = Gateway::with([router("first"), router("second"), shop].into_iter());
+    gateway.assert_current();
+
+    let encoded = gateway.stream.compiled().get(ResourceType::RouteConfiguration, "8080").unwrap();
+    let table = RouteConfiguration::decode(encoded.body().clone()).unwrap();
+    let routes = table.virtual_hosts.iter().flat_map(|host| &host.routes);
+    let fractions =
+        routes.filter_map(|route| route.r#match.as_ref()?.runtime_fraction.as_ref()?.default_value.as_ref());
+    assert_eq!(fractions.map(|fraction| fraction.numerator).collect::<Vec<_>>(), [500_000, 750_000]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
