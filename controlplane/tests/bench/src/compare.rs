@@ -36,20 +36,17 @@ pub(crate) struct Measurement {
 /// Judges the cases, and keeps the names of those in which this build has a loss.
 pub(crate) struct Losses {
     rounds: RangeInclusive<usize>,
-    judged: usize,
     cases: Vec<String>,
 }
 
 pub(crate) async fn run(arguments: &Arguments, options: &Options) -> anyhow::Result<()> {
     let builds = [arguments.weft.as_path(), options.former.as_path()];
-    let mut losses =
-        Losses { rounds: if arguments.short { ROUNDS_SHORT } else { ROUNDS }, judged: 0, cases: Vec::new() };
+    let mut losses = Losses { rounds: if arguments.short { ROUNDS_SHORT } else { ROUNDS }, cases: Vec::new() };
     proxy::compare_builds(builds, None, &arguments.case, &mut losses).await?;
     if let Some(envoy) = &arguments.envoy {
         proxy::compare_builds(builds, Some(envoy), &arguments.case, &mut losses).await?;
     }
     store::compare_builds(builds, &arguments.case, &arguments.clients, &mut losses).await?;
-    ensure!(losses.judged > 0, "--case: no case begins with {:?}", arguments.case);
     ensure!(losses.cases.is_empty(), "a loss of more than {} %: {}", LOSS_MAX * 100.0, losses.cases.join("; "));
     Ok(())
 }
@@ -79,7 +76,6 @@ impl Losses {
             rounds.len(),
             if is_loss(ratios) { "  LOSS" } else { "" },
         );
-        self.judged += 1;
         self.cases.extend(is_loss(ratios).then_some(case));
         Ok(())
     }
@@ -116,7 +112,7 @@ mod tests {
     /// Judges a build whose CPU time in each round is that of the former one times `factor(round)`. The machine gets
     /// slower from round to round.
     async fn judged(factor: impl Fn(usize) -> f64) -> (bool, usize) {
-        let mut losses = Losses { rounds: ROUNDS, judged: 0, cases: Vec::new() };
+        let mut losses = Losses { rounds: ROUNDS, cases: Vec::new() };
         let mut calls = 0;
         let measure = async |build| {
             let round = calls / 2;

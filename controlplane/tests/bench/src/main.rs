@@ -6,6 +6,7 @@
 
 mod ads;
 mod agent;
+mod cases;
 mod checks;
 mod client;
 mod cluster;
@@ -106,6 +107,7 @@ enum Bench {
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
+    cases::check(&arguments.bench, &arguments.case)?;
     if let Bench::Compare(options) = &arguments.bench {
         return compare::run(&arguments, options).await;
     }

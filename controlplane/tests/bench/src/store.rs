@@ -11,7 +11,7 @@ use crate::compare::{Losses, Measurement, ROUND};
 use crate::http::Connection;
 use crate::load::{self, Case, Via};
 
-const CASES: [Case; 9] = [
+pub(crate) const CASES: [Case; 9] = [
     Case::KvPut,
     Case::KvGet(Linearizable),
     Case::KvGet(Stale),

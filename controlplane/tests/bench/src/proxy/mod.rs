@@ -97,8 +97,15 @@ impl Rounds {
     }
 }
 
+/// The cases that only their full name selects.
+pub(crate) const ENVOY_CASES: [&str; 2] = ["reporting", "names"];
+
+pub(crate) fn case_names() -> impl Iterator<Item = &'static str> {
+    Protocol::ALL.into_iter().flat_map(Protocol::cases).map(|(name, _)| *name)
+}
+
 pub(crate) async fn run(weft: &Path, envoy: Option<&Path>, cases: &str, short: bool) -> anyhow::Result<()> {
-    let needs_envoy = ["reporting", "names"].contains(&cases);
+    let needs_envoy = ENVOY_CASES.contains(&cases);
     ensure!(envoy.is_some() || !needs_envoy, "--case {cases} needs --envoy");
 
     let cores = Cores::split()?;

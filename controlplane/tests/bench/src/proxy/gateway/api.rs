@@ -14,6 +14,8 @@ use crate::proxy::load::Load;
 use crate::proxy::pair::{Pair, ProxyKind};
 use crate::proxy::{Protocol, hand_configured, haproxy};
 
+pub(super) const CASES: [&str; 3] = ["api-http1", "api-http2", "new-route"];
+
 /// The routes of a gateway. One route of each host leads to the first service, and the load asks for these routes.
 pub(super) struct Table<'a> {
     /// The service of the gateway.
@@ -25,7 +27,7 @@ pub(super) struct Table<'a> {
 }
 
 pub(super) async fn run(bench: &Bench<'_>, options: &Options) -> anyhow::Result<()> {
-    let [http1, http2, new_route] = ["api-http1", "api-http2", "new-route"].map(|case| bench.has(case));
+    let [http1, http2, new_route] = CASES.map(|case| bench.has(case));
     if !(http1 || http2 || new_route) {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use crate::proxy::load::Load;
 use crate::proxy::pair::{Pair, ProxyKind};
 use crate::proxy::{Protocol, hand_configured, haproxy, loopback};
 
-const CASES: [(&str, Load); 2] = [("mesh-bulk", Load::Bulk), ("mesh-connections", Load::Connections)];
+pub(super) const CASES: [(&str, Load); 2] = [("mesh-bulk", Load::Bulk), ("mesh-connections", Load::Connections)];
 
 pub(super) async fn run(bench: &Bench<'_>) -> anyhow::Result<()> {
     if !CASES.iter().any(|(case, _)| bench.has(case)) {

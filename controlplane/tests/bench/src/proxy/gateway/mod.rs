@@ -32,6 +32,10 @@ pub(crate) struct Options {
     services: u16,
 }
 
+pub(crate) fn case_names() -> impl Iterator<Item = &'static str> {
+    mesh::CASES.into_iter().map(|(name, _)| name).chain(api::CASES)
+}
+
 /// What all cases share.
 struct Bench<'a> {
     setup: BenchSetup<'a>,
