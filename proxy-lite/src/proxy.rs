@@ -413,7 +413,11 @@ impl Proxy {
         // The other listeners get the sockets of the previous process after a hot restart, or new ones.
         let mut opened = BTreeMap::new();
         self.again = None;
-        let is_new = |name: &String, live: &Arc<ActiveListener>| !keeps_sockets(name, live) && !live.is_among(closed);
+        let is_new = |name: &String, live: &Arc<ActiveListener>| {
+            // A filter chain starts even if the listeners are closed, because an accepted connection may wait for it.
+            let is_chain = matches!(live.source, ConnectionSource::Listener);
+            !keeps_sockets(name, live) && (is_chain || !live.is_among(closed))
+        };
         for (name, live) in config.listeners.iter().filter(|(name, live)| is_new(name, live)) {
             let inherited = match live.source {
                 ConnectionSource::Listener => None,

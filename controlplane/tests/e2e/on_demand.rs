@@ -89,6 +89,7 @@ async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
         .await;
     mesh.agent.kill();
     drop(in_use);
+    let waiting_in_replaced_process = tokio::spawn(request(ALIASES - 2));
     sleep(Duration::from_millis(500)).await;
     let next = Sidecar::take_over(&mesh.scratch, &mesh.agent, "web", &mesh.web);
     until_ok("the new process serves", 10 * SECOND, async || {
@@ -97,6 +98,7 @@ async fn wefts_proxy_asks_for_its_destinations_and_forgets_them() {
     .await;
     let mut second = greeted(DB, b'm').await;
     without_servers(&mut mesh).await;
+    waiting_in_replaced_process.await.unwrap();
     echoes(&mut open).await;
     mesh.web.kill();
     too_many_addresses(&mesh).await;
