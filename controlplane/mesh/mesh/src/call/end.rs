@@ -130,7 +130,7 @@ impl End {
             }
         }
         if criteria.share < MILLION {
-            parts.push(format!("{} %", f64::from(criteria.share) / 10_000.0));
+            parts.push(format!("{} %", f64::from(self.table.routing.own_share(self.position)) / 10_000.0));
         }
         parts.extend(self.tokens().iter().map(ToString::to_string));
         if self.has_address_lists() {

@@ -12,6 +12,7 @@ use super::{Caller, GATEWAY_KINDS, GatewayRule, Listener, Router, Table};
 use crate::defaults::Defaults;
 use crate::gateway::{self, BoundListener, hosts};
 use crate::plan::TokenRequirement;
+use crate::routing::percent::chain_routers;
 use crate::routing::{Action, Route, Routing, http_route};
 
 /// All route tables of the ingress or API gateway with this name.
@@ -253,6 +254,7 @@ struct RankedMatch<P> {
 fn in_order<P: Ord + Copy>(mut matches: Vec<RankedMatch<P>>) -> (Routing, Vec<GatewayRule>) {
     // Among equal matches, one that requires a JWT comes first.
     matches.sort_by_key(|ranked| (ranked.precedence, ranked.rule.tokens.is_empty()));
+    chain_routers(matches.iter_mut().map(|ranked| &mut ranked.routing.routes));
 
     let mut joined = Routing::default();
     let mut rules = Vec::new();

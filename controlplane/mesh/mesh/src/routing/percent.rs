@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use weft_model::ServiceName;
 
-use super::{Criteria, MILLION, Route};
+use super::{Criteria, MILLION, Route, Routing};
 
 /// The shares that a router's routes have taken so far, by callers and conditions.
 #[derive(Default)]
@@ -39,6 +39,21 @@ impl TakenShares {
 
     fn before(&mut self, route: &Route) -> &mut u32 {
         self.0.entry((route.callers.clone(), conditions(route))).or_default()
+    }
+}
+
+impl Routing {
+    /// The share that the route at `position` takes of the requests that reach it, which is the one that users write.
+    #[must_use]
+    pub fn own_share(&self, position: usize) -> u32 {
+        let Some(route) = self.routes.get(position).filter(|route| is_partial(route)) else { return MILLION };
+
+        let mut taken = TakenShares::default();
+        for earlier in self.routes.iter().take(position).filter(|earlier| earlier.criteria.path == route.criteria.path)
+        {
+            taken.exclude(earlier);
+        }
+        taken.exclude(route)
     }
 }
 
@@ -143,5 +158,8 @@ mod tests {
         let mut routers = [first.clone(), first, second, sticky("c[0]")];
         chain_routers(routers.iter_mut());
         assert_eq!(shares(&routers.concat()), [HALF, HALF, 750_000, 875_000, HALF, 937_500, 937_500]);
+
+        let routing = Routing { routes: routers.concat(), ..Routing::default() };
+        assert_eq!([0, 1, 2, 3, 4, 6].map(|position| routing.own_share(position)), [HALF, 0, HALF, HALF, HALF, HALF]);
     }
 }

@@ -156,7 +156,7 @@ impl<'a> Explainer<'a> {
         } else {
             Vec::new()
         };
-        Route { position, name: route.name.clone(), conditions, share: route.criteria.share, action }
+        Route { position, name: route.name.clone(), conditions, share: self.table.routing.own_share(position), action }
     }
 
     /// Why the caller's proxy may not forward a route's requests: it answers with an error, has an extension that decides,
