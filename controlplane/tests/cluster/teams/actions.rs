@@ -49,7 +49,7 @@ async fn the_laws_hold_for_the_first_seeds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "`make nightly` runs it with 100 seeds"]
+#[ignore = "`make nightly` and `make soak` run it with many seeds"]
 async fn the_laws_hold_for_any_seed() {
     run(seeded(), 10).await;
 }
@@ -141,7 +141,12 @@ impl Mesh {
         let tried = self.apply(team, folder, "--trial 1s --min-requests 0 --primary-only --dry-run").await;
         let printed = tried.unwrap_or_else(|printed| printed);
         let is_hidden = self.rules[team].has_grant && printed.contains("hides calls");
-        assert!(is_hidden || printed.to_lowercase().contains("trial"), "{printed}");
+
+        // No trial starts for a service that runs only in the second datacenter, but its remembered callers count.
+        let edge = format!("{}/web -> {}/api in dc2", NAMESPACES[1 - team], NAMESPACES[team]);
+        let names_caller = printed.contains(&edge) && printed.contains("may lock out a remembered caller");
+        let protects_caller = !folder.admits_other && names_caller;
+        assert!(is_hidden || protects_caller || printed.to_lowercase().contains("trial"), "{printed}");
     }
 
     async fn toggle_grant(&mut self, team: usize) {
