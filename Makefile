@@ -160,10 +160,10 @@ fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0
 fuzz: setup ## fuzz the parsers of the built-in proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
 	@DURATION=$(or $(DURATION),$$(($(or $(MINUTES),1) * 60))) scripts/fuzz.sh $(or $(TARGET),$(FUZZ_TARGETS))
 
-nightly: setup ## run all slow checks, within two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
+nightly: setup ## run the slow checks that fit into two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
 	@scripts/nightly.sh nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
 
-soak: setup ## run the long forms of the nightly checks and an hour of random faults; STAGES='sim fuzz', RESUME=selftest
+soak: setup ## run the longest checks: Kubernetes, virtual machines, an hour of random faults; STAGES='sim fuzz', RESUME=selftest
 	@scripts/nightly.sh soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
 
 fix: setup ## format the code and apply clippy's automatic fixes

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the checks that take too long for every change, each stage to its end, and prints a table of results and times.
 # usage: nightly.sh nightly|soak [--resume STAGE | STAGE...]
-# `soak` runs the long forms. --resume keeps the results of the stages before STAGE, and runs those without a result.
+# `soak` runs the long stages. --resume keeps the results of the stages before STAGE, and runs those without a result.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh
@@ -10,16 +10,17 @@ export WEFT_NO_SKIP=1
 # The variables of the calling make would reach every stage.
 unset MAKEFLAGS
 
+nightly_stages=(build release linker-scripts outside ui-endurance real-servers slow-tests gateways teams drawn-hosts
+    clients stack conformance conformance-node without-k8s sim fuzz-api fuzz
+    measuring-tests flood deadlines upgrades jepsen wan-outage enforced year compare)
+soak_stages=(build release ui-endurance slow-tests gateways teams drawn-hosts compose fleet
+    clients kubernetes conformance-envoy sim fuzz-api fuzz
+    vm vm-oldest upgrades enforced recovery random-faults year selftest compare)
+
 form=${1:-}
 case $form in
-    nightly)
-        stages=(build release linker-scripts clients stack outside ui-endurance real-servers slow-tests gateways teams drawn-hosts compose fleet vm kubernetes conformance conformance-node
-            conformance-envoy without-k8s sim fuzz-api fuzz measuring-tests flood deadlines upgrades jepsen wan-outage enforced recovery year selftest compare)
-        ;;
-    soak)
-        stages=(build release clients ui-endurance slow-tests gateways drawn-hosts vm vm-oldest sim fuzz-api fuzz upgrades enforced random-faults year selftest
-            compare)
-        ;;
+    nightly) stages=("${nightly_stages[@]}") ;;
+    soak) stages=("${soak_stages[@]}") ;;
     *) echo "$form: expected nightly or soak" >&2; exit 2 ;;
 esac
 shift
@@ -50,7 +51,7 @@ run() {
         flood) shipped flood ;;
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
-        teams) seq 100 | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
+        teams) seq "$(size 20 100)" | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
         drawn-hosts) seq "$(size 40 400)" | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh -E 'test(real_hosts::a_drawn_host)' ;;
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
@@ -72,8 +73,8 @@ run() {
 group() {
     case $1 in
         build | release | linker-scripts) echo first ;;
-        clients | stack | outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | compose | fleet) echo tests ;;
-        kubernetes | conformance*) echo cluster ;;
+        outside | ui-endurance | real-servers | slow-tests | gateways | teams | drawn-hosts | compose | fleet) echo tests ;;
+        clients | stack | kubernetes | conformance*) echo cluster ;;
         without-k8s | sim | fuzz-api | fuzz) echo spare ;;
         *) echo alone ;;
     esac
@@ -127,8 +128,11 @@ if [ "${1:-}" = --resume ]; then
     resume=${2:?--resume: expected a stage}
     shift
 fi
+# A stage of either form can be chosen by its name.
+known=${stages[*]}
+[ -n "$resume" ] || known=$(printf '%s\n' "${nightly_stages[@]}" "${soak_stages[@]}" | sort -u | paste -sd ' ')
 for name in "$@"; do
-    [[ " ${stages[*]} " = *" $name "* ]] || { echo "$name: expected one of ${stages[*]}" >&2; exit 2; }
+    [[ " $known " = *" $name "* ]] || { echo "$name: expected one of $known" >&2; exit 2; }
 done
 results=$WEFT_CACHE/$form
 if [ -n "$resume" ]; then
