@@ -10,7 +10,7 @@ WEFT_RELEASED=$(scripts/released.sh "$commit")
 export WEFT_RELEASED WEFT_KEEP=$commit
 cargo test -p weft --test released --locked -- --ignored keep_a_released_version
 for file in keys documents absent unsupported_keys; do
-    { git show "$commit:controlplane/agent/settings/src/$file.rs" || git show "$commit:controlplane/settings/src/$file.rs" || git show "$commit:controlplane/server/src/config/$file.rs"; } 2>/dev/null | sed -n -e 's/^    ("\([a-z0-9_.]*\)", .*/\1/p' -e 's/^        "\([a-z0-9_.]*\)",$/\1/p'
+    { git show "$commit:controlplane/agent/settings/src/$file.rs" || git show "$commit:controlplane/settings/src/$file.rs" || git show "$commit:controlplane/server/src/config/$file.rs" || true; } 2>/dev/null | sed -n -e 's/^    ("\([a-z0-9_.]*\)", .*/\1/p' -e 's/^        "\([a-z0-9_.]*\)",$/\1/p'
 done | sort -u >"controlplane/tests/released/$commit/keys.txt"
 touch "controlplane/tests/released/$commit/hidden.txt"
 du -sh "controlplane/tests/released/$commit"

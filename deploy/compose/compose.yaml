@@ -1,13 +1,13 @@
 # Three servers and a client agent on one machine:
 #
-#   echo "WEFT_ENCRYPT=$(docker run --rm weft:0.4 keygen)" > .env
+#   echo "WEFT_ENCRYPT=$(docker run --rm weft:0.5 keygen)" > .env
 #   docker compose up --detach
 #   curl 127.0.0.1:8500/v1/catalog/nodes
 #
 # With one machine per server, run one of these services on each machine, with `network_mode: host` and the machines'
 # addresses in `retry_join`.
 x-agent: &agent
-  image: weft:0.4
+  image: weft:0.5
   restart: unless-stopped
   read_only: true
   environment:

@@ -7,10 +7,11 @@ use weft_testkit::{Cluster, Server, run};
 
 use crate::recorded::{releases, server};
 
-/// The releases whose clusters have no revocation, with the number of their settings that differ from today's.
-const OLDER: [(&str, usize); 3] = [("8182390", 19), ("f6b08cca", 19), ("62000bec", 17)];
+/// The releases with the number of their settings that differ from today's.
+const DIFFERENCES: [(&str, usize); 5] =
+    [("8182390", 19), ("f6b08cca", 19), ("62000bec", 17), ("e22d4e3e", SINCE_0_3), ("ed67e97b", 0)];
 
-/// The same number for version 0.3.
+/// The clusters of earlier versions have no revocation.
 const SINCE_0_3: usize = 5;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,9 +22,8 @@ async fn a_restore_names_the_protections_that_it_turns_off_and_adopt_turns_them_
         cluster.add(setup);
         cluster.wait_formed().await;
 
-        let differences =
-            OLDER.iter().find(|(commit, _)| release.ends_with(commit)).map_or(SINCE_0_3, |(_, count)| *count);
-        restore_and_adopt(&cluster.servers[0], &release, differences).await;
+        let (_, differences) = DIFFERENCES.iter().find(|(commit, _)| release.ends_with(commit)).unwrap();
+        restore_and_adopt(&cluster.servers[0], &release, *differences).await;
     }
 }
 

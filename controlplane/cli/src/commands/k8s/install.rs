@@ -21,7 +21,7 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  weft k8s install --set global.image=registry.example/weft:0.4.0
+  weft k8s install --set global.image=registry.example/weft:0.5.0
   weft k8s install -f values.yaml --namespace mesh
   weft k8s install -f values.yaml --dry-run > weft.yaml
   weft k8s install --write-chart chart          # for helm, Argo CD or Flux")]
