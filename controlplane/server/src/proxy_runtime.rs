@@ -2,12 +2,17 @@
 //! runtime of their own, in whose queues neither Raft nor a request waits.
 
 use std::io;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::Handlers;
 
-/// Dropping the value ends the tasks.
+/// How long the threads may take to finish their current work when the runtime ends.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
+
+/// Dropping the value ends the tasks, and waits until they have released what they hold. A task may have the last handle
+/// to the Raft log, and RocksDB aborts the process if it is closed while its static destructors run.
 pub(crate) struct ProxyRuntime {
     runtime: Option<Box<Runtime>>,
     pub(crate) handle: Handle,
@@ -37,9 +42,34 @@ impl ProxyRuntime {
 
 impl Drop for ProxyRuntime {
     fn drop(&mut self) {
-        // Another runtime drops this one, and must not wait for its threads.
-        if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+        let Some(runtime) = self.runtime.take() else { return };
+
+        // Another runtime drops this one, and tokio lets only a thread outside of all runtimes wait.
+        std::thread::scope(|scope| {
+            scope.spawn(|| runtime.shutdown_timeout(SHUTDOWN_MAX));
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn no_task_outlives_the_runtime() {
+        let store = Arc::new(());
+        let runtime = ProxyRuntime::start().unwrap();
+        for _ in 0..1000 {
+            let held = Arc::clone(&store);
+            runtime.handle.spawn(async move {
+                let _held = held;
+                std::future::pending::<()>().await;
+            });
         }
+
+        drop(runtime);
+        assert_eq!(Arc::strong_count(&store), 1);
     }
 }
