@@ -53,7 +53,7 @@ forget_other_clone() {
     local record=$CARGO_TARGET_DIR/clone
     [ "$(cat "$record" 2>/dev/null)" != "$(pwd -P)" ] || return 0
     mkdir -p "$CARGO_TARGET_DIR"
-    find "$CARGO_TARGET_DIR" -maxdepth 5 -type d \( -path '*/.fingerprint/weft-*' -o -path '*/.fingerprint/base2histogram-*' \) \
+    find "$CARGO_TARGET_DIR" -maxdepth 5 -type d -path '*/.fingerprint/weft-*' \
         -prune -exec rm -r {} +
     pwd -P >"$record"
 }

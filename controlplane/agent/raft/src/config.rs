@@ -90,9 +90,6 @@ impl Config {
             // The mutant, a bug that tests switch on deliberately, loses raft snapshots. Log entries kept below a
             // snapshot would hide the loss.
             max_in_snapshot_log_to_keep: if active(Mutant::PurgeBeforeSnapshotSync) { 0 } else { self.log_kept },
-            // A follower is sent a raft snapshot only when it lags by more than this number of entries, which
-            // is more than the log still holds.
-            replication_lag_threshold: self.log_kept.saturating_mul(2).max(1),
 
             // A server that was cut off must not depose a working leader when it returns.
             enable_pre_vote: Some(true),

@@ -24,7 +24,7 @@ use crate::space::DiskState;
 use crate::state_hash::Hashes;
 use crate::state_machine::StateMachine;
 use crate::transport::PeerAddress;
-use crate::types::{LogId, Metrics, StoredMembership, Types};
+use crate::types::{LogId, Metrics, StoredMembership, Types, Vote};
 
 /// Answers a call from a server of the cluster. A call has a name and a body; see
 /// [`Raft::on_leader_call`](crate::Raft::on_leader_call) and [`Raft::on_call`](crate::Raft::on_call).
@@ -57,9 +57,6 @@ pub(crate) struct Core {
     pub(crate) leader_handler: OnceLock<CallHandler>,
     /// Answers the calls that this server gets as a member of the cluster, whether it leads or not.
     pub(crate) member_handler: OnceLock<CallHandler>,
-    /// Locked for reading while a message from a leader is handled, and for writing while a raft
-    /// snapshot is given to openraft: see `docs/decisions/0010`.
-    pub(crate) append_lock: Arc<tokio::sync::RwLock<()>>,
     /// Locked during a membership change.
     pub(crate) membership_lock: Arc<tokio::sync::Mutex<()>>,
 }
@@ -108,8 +105,12 @@ impl Core {
         self.reports.leader(metrics.current_term, metrics.current_leader, self.progress.space.state())
     }
 
+    pub(crate) fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
     pub(crate) fn term(&self) -> u64 {
-        self.raft.server_metrics().borrow_watched().vote.leader_id.term
+        self.vote().leader_id.term
     }
 
     /// The newest membership that this server knows: that of its log, or on a full disk that of its state.

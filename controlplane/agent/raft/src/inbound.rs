@@ -120,7 +120,7 @@ fn refuse_removed(core: &Core, id: u64) -> Result<(), CallRefused> {
 }
 
 fn vote_request(core: &Core, body: &[u8]) -> Result<VoteRequest<Types>, CallRefused> {
-    let request: VoteRequest<Types> = decode_request(body)?;
+    let request = decode_request::<wire::VoteMessage>(body)?.into_request(core.vote());
     recovery_term::check(core, request.vote.leader_id.term).map_err(|why| CallRefused(why.to_owned()))?;
     core.progress.check_candidate(&request).map_err(CallRefused)?;
     Ok(request)

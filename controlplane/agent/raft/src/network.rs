@@ -23,8 +23,8 @@ use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
 };
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -90,7 +90,7 @@ impl NetworkClient {
         deadline: Duration,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         self.progress.check_candidate(request).map_err(|why| rpc_error(TransportError::Refused(why)))?;
-        elected_anyway(self.ask(method, request, deadline).await, request)
+        elected_anyway(self.ask(method, &wire::VoteMessage::new(request), deadline).await, request)
     }
 }
 
@@ -101,11 +101,11 @@ impl RaftNetworkV2<Types> for NetworkClient {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let input = futures::stream::iter([request]);
         let mut answers = self.stream_append(input, option).await?;
         match answers.next().await {
-            Some(answer) => answer.map(AppendEntriesResponse::from),
+            Some(answer) => answer,
             None => Err(RPCError::Network(NetworkError::from_string("no answer"))),
         }
     }
@@ -114,7 +114,7 @@ impl RaftNetworkV2<Types> for NetworkClient {
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {

@@ -139,7 +139,6 @@ impl Raft {
             stop: CancellationToken::new(),
             leader_handler: OnceLock::new(),
             member_handler: OnceLock::new(),
-            append_lock: Arc::default(),
             membership_lock: Arc::default(),
         });
 

@@ -13,8 +13,9 @@ use std::io;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use weft_codec::{Encode, msgpack};
 
 use crate::request::Request;
@@ -29,7 +30,37 @@ const MEMBERSHIP: u8 = 2;
 
 /// A follower's answer to one message with log entries: the last entry up to which its log matches the leader's, or why
 /// it refused.
-pub(crate) type AppendResponse = Result<Option<LogId>, StreamAppendError<Types>>;
+pub(crate) type AppendResponse = Result<Option<LogId>, AppendError<Types>>;
+
+/// A request for a vote or pre-vote, in the form that all releases send. openraft's own form names the leader that has
+/// asked for a leadership transfer, and older servers would take such a request for an ordinary election.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct VoteMessage {
+    vote: Vote,
+    last_log_id: Option<LogId>,
+    #[serde(default)]
+    leadership_transfer: bool,
+}
+
+impl VoteMessage {
+    pub(crate) fn new(request: &VoteRequest<Types>) -> Self {
+        Self {
+            vote: request.vote,
+            last_log_id: request.last_log_id,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
+        }
+    }
+
+    /// The request for a server whose current vote is `own_vote`. The leader that has asked for a transfer is that of
+    /// the term before the candidate's.
+    pub(crate) fn into_request(self, own_vote: Vote) -> VoteRequest<Types> {
+        let mut request = VoteRequest::new(self.vote, self.last_log_id);
+        if self.leadership_transfer && own_vote.leader_id.term + 1 == self.vote.leader_id.term {
+            request.leadership_transfer_from = Some(own_vote);
+        }
+        request
+    }
+}
 
 pub(crate) fn encode(message: &dyn Encode) -> io::Result<Bytes> {
     Ok(msgpack::append(vec![NAMED], message)?.into())
@@ -87,11 +118,11 @@ pub(crate) fn encode_append_response(answer: &AppendResponse) -> Bytes {
             frame.put_u8(0);
             put_log_id(&mut frame, *log_id);
         }
-        Err(StreamAppendError::Conflict(log_id)) => {
+        Err(AppendError::Conflict { log_id, hint: _ }) => {
             frame.put_u8(1);
             put_log_id(&mut frame, Some(*log_id));
         }
-        Err(StreamAppendError::HigherVote(vote)) => {
+        Err(AppendError::HigherVote(vote)) => {
             frame.put_u8(2);
             frame.put_u64(vote.leader_id.term);
             frame.put_u64(vote.leader_id.voted_for);
@@ -110,14 +141,14 @@ pub(crate) fn decode_append_response(mut frame: Bytes) -> io::Result<AppendRespo
         0 => Ok(Ok(get_log_id(&mut frame)?)),
         1 => {
             let log_id = get_log_id(&mut frame)?.ok_or_else(|| invalid("the conflict has no log id".to_owned()))?;
-            Ok(Err(StreamAppendError::Conflict(log_id)))
+            Ok(Err(AppendError::Conflict { log_id, hint: None }))
         }
         2 => {
             let term = frame.try_get_u64().map_err(short)?;
             let node = frame.try_get_u64().map_err(short)?;
             let mut vote = Vote::new(term, node);
             vote.committed = frame.try_get_u8().map_err(short)? == 1;
-            Ok(Err(StreamAppendError::HigherVote(vote)))
+            Ok(Err(AppendError::HigherVote(vote)))
         }
         kind => Err(invalid(format!("unknown kind of append answer: {kind}"))),
     }

@@ -8,7 +8,7 @@ use toml::{Table, Value};
 
 /// The beginnings of the crates' folders, from the lowest group to the highest.
 const GROUPS: &[&[&str]] = &[
-    &["proto", "controlplane/core", "controlplane/patches"],
+    &["proto", "controlplane/core"],
     &["controlplane/mesh", "proxy-lite"],
     &["controlplane/agent"],
     &["api"],

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::Stream;
 use futures::stream::{BoxStream, StreamExt, iter, unfold};
 use openraft::errors::{NetworkError, RPCError, Unreachable};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
@@ -33,7 +33,7 @@ const OPEN_MAX: Duration = Duration::from_secs(2);
 /// How long a follower may take to answer log entries: it has to sync first, and its disk may be slow.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-type AppendResult = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type AppendResult = Result<wire::AppendResponse, RPCError<Types>>;
 
 /// An open stream to a follower, on which every frame has been answered.
 pub(super) struct AppendStream {
@@ -184,7 +184,9 @@ where
                 }
                 Ok(Ok(matched))
             }
-            Ok(Err(StreamAppendError::Conflict(at))) if self.peer.peers.has_lost(self.peer.id, sent.vote, at) => {
+            Ok(Err(AppendError::Conflict { log_id: at, .. }))
+                if self.peer.peers.has_lost(self.peer.id, sent.vote, at) =>
+            {
                 let id = self.peer.id;
                 tracing::error!(server = id, index = at.index, "a server has lost acknowledged log entries");
                 let why = format!("server {id} has lost log entries; remove it and add it again under a new id");

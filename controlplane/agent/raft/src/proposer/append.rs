@@ -2,7 +2,7 @@
 
 use futures::StreamExt;
 use openraft::errors::Fatal;
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use tokio::time::{Instant, timeout_at};
 use weft_model::mutant::{Mutant, active};
 use weft_state::apply;
@@ -45,7 +45,7 @@ pub(crate) async fn append(core: &Core, requests: Vec<Request>) -> PendingResult
 
     // Fused: when Raft ends, the stream ends before it has returned all results, and would panic if it were
     // polled again.
-    let results = match core.raft.client_write_many(requests).await {
+    let results = match core.raft.client_write_many(requests, WriteOption::default()).await {
         Ok(results) => Submission::Pending(results.fuse().boxed()),
         Err(fatal) => Submission::Stopped(fatal.to_string()),
     };

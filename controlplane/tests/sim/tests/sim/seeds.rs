@@ -39,7 +39,7 @@ fn no_invariant_is_violated_under_a_few_seeds() {
     run_all(24, "", weft_sim::run);
 }
 
-/// No invariant may be violated when followers install raft snapshots during writes; see `docs/decisions/0010`.
+/// No invariant may be violated when followers install raft snapshots during writes.
 #[test]
 #[cfg_attr(feature = "mutants", ignore = "mutants may be active")]
 fn raft_snapshots_are_installed_while_entries_are_committed() {
