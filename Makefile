@@ -151,8 +151,9 @@ selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judg
 	    $(if $(QUICK),--quick,--controls) $(if $(MUTANTS),--mutants $(MUTANTS))
 
 sim: setup ## simulate whole clusters in one process, one run per seed; SEEDS=0..5000
-	@$(ENV); $(BUILD) --bin weft --bin weft-sim; $$CARGO_TARGET_DIR/debug/weft-sim --seeds $(or $(SEEDS),0..5000); \
-	    $$CARGO_TARGET_DIR/debug/weft-sim --installing --seeds $(or $(INSTALLING),$(SEEDS),0..500)
+	@$(ENV); $(BUILD) --bin weft --bin weft-sim; sim=$$CARGO_TARGET_DIR/debug/weft-sim; \
+	    for scenario in faults partitions; do $$sim --scenario $$scenario --seeds $(or $(SEEDS),0..5000); done; \
+	    $$sim --scenario installing --seeds $(or $(INSTALLING),$(SEEDS),0..500)
 
 fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500
 	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) scripts/test.sh --no-capture -E 'package(weft-api) & test(/^fuzz_api::/)'

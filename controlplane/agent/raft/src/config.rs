@@ -75,6 +75,11 @@ impl Config {
         self.election_timeout * 4 + Duration::from_secs(1)
     }
 
+    /// How long a write to the disk, a commit or an election may take before this server looks for the cause.
+    pub(crate) fn stall_max(&self) -> Duration {
+        self.election_timeout * 5 / 2
+    }
+
     /// Translates these settings into openraft's configuration, and validates it.
     pub(crate) fn openraft(&self) -> Result<openraft::Config, StartError> {
         let election = millis(self.election_timeout);

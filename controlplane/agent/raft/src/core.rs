@@ -114,7 +114,7 @@ impl Core {
     }
 
     /// The newest membership that this server knows: that of its log, or on a full disk that of its state.
-    fn membership(&self) -> Arc<StoredMembership> {
+    pub(crate) fn membership(&self) -> Arc<StoredMembership> {
         let logged = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
         let applied = self.progress.published().membership;
         if applied.log_id() > logged.log_id() { applied } else { logged }

@@ -25,7 +25,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::blocking::blocking;
 use crate::core::{Core, Leader};
 use crate::leader_transfer;
-use crate::membership::{metrics, since_last_answer};
+use crate::membership::{is_quorum, metrics, since_last_answer};
 use crate::space::{DiskState, LOOK_EVERY, Space};
 
 pub(crate) use reports::{Reports, full_voters, is_blocked};
@@ -105,7 +105,7 @@ fn can_hand_over(core: &Core) -> bool {
         let answers = since_last_answer(&metrics, id).is_some_and(|silence| silence < core.config.election_timeout);
         answers && core.disk_of(id) != DiskState::Full
     };
-    quorum_read::is_quorum(metrics.membership_config.get_joint_config(), can_write)
+    is_quorum(metrics.membership_config.get_joint_config(), can_write)
 }
 
 async fn hand_over(core: Arc<Core>) {

@@ -21,6 +21,7 @@ use openraft::raft::VoteRequest;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::core::Core;
 use crate::leader_calls;
@@ -62,7 +63,7 @@ impl Inbound for PeerHandler {
 
             match method {
                 Method::Vote => encode_response(core.raft.vote(vote_request(&core, &body)?).await),
-                Method::PreVote => encode_response(core.raft.pre_vote(vote_request(&core, &body)?).await),
+                Method::PreVote => pre_vote(&core, &body).await,
                 Method::TransferLeader => {
                     encode_response(core.raft.handle_transfer_leader(decode_request(&body)?).await)
                 }
@@ -124,6 +125,20 @@ fn vote_request(core: &Core, body: &[u8]) -> Result<VoteRequest<Types>, CallRefu
     recovery_term::check(core, request.vote.leader_id.term).map_err(|why| CallRefused(why.to_owned()))?;
     core.progress.check_candidate(&request).map_err(CallRefused)?;
     Ok(request)
+}
+
+/// Grants a pre-vote only after a sync, as a vote needs one. A server whose disk hangs would otherwise make a candidate
+/// begin a term that it cannot win, in which nobody accepts the last leader's entries any more.
+async fn pre_vote(core: &Core, body: &[u8]) -> Result<Bytes, CallRefused> {
+    let response = core.raft.pre_vote(vote_request(core, body)?).await;
+
+    if response.as_ref().is_ok_and(|response| response.vote_granted)
+        && let Some(storage) = core.storage()
+        && !matches!(timeout(core.config.election_timeout, storage.log.sync()).await, Ok(Ok(())))
+    {
+        return Err(CallRefused("the server's disk does not respond".to_owned()));
+    }
+    encode_response(response)
 }
 
 /// A server with a full disk takes no part in elections and replication, which need it to store votes and entries.

@@ -97,7 +97,7 @@ async fn has_ended(core: &Core, leader: &PeerAddress) -> bool {
 /// Releases the lease that this server has granted to the old leader, with a request to transfer the
 /// leadership. The request names the old leader as the next one, so it has no other effect. If this server
 /// has voted for another candidate since, the request has no effect at all.
-async fn release_lease(core: &Core, vote: &Vote, leader: u64) {
+pub(crate) async fn release_lease(core: &Core, vote: &Vote, leader: u64) {
     // An error means that Raft has ended, which the caller notices next.
     drop(core.raft.handle_transfer_leader(TransferLeaderRequest::new(*vote, leader, None)).await);
 }

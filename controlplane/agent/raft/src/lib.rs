@@ -28,6 +28,7 @@ mod last_contact;
 mod leader_calls;
 mod leader_failover;
 mod leader_transfer;
+mod liveness;
 mod log_limit;
 mod log_store;
 mod member;

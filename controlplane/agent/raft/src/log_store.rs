@@ -180,6 +180,11 @@ impl LogStore {
         Ok(())
     }
 
+    /// Waits for a sync of the log, even if nothing has changed.
+    pub(crate) async fn sync(&self) -> io::Result<()> {
+        self.inner.queue.complete(Job::Sync).await
+    }
+
     /// Completes the queued writes to the log and ends its writer. The database closes with the last handle.
     pub(crate) async fn close(self) -> io::Result<()> {
         if let Some(committed) = self.committed()

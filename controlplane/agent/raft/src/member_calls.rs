@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use crate::core::Core;
 use crate::full_disk::{mirror, survey};
 use crate::leader_calls::EncodedCall;
+use crate::liveness::{catch_up, probe};
 use crate::transport::{CallRefused, Method, TransportError};
 use crate::wire;
 
@@ -52,6 +53,9 @@ pub(crate) async fn serve(core: &Core, call: EncodedCall) -> Result<Bytes, CallR
     match call.name.as_str() {
         survey::NAME => return survey::serve(core, &call.body).await.map_err(refused),
         mirror::NAME => return mirror::serve(core, &call.body).await.map_err(refused),
+        probe::NAME => return probe::serve(core).map_err(refused),
+        probe::SUCCESSOR => return probe::serve_successor(core).await.map_err(refused),
+        catch_up::NAME => return catch_up::serve(core, &call.body).await.map_err(refused),
         _ => {}
     }
     match core.member_handler.get() {

@@ -252,6 +252,11 @@ fn refuse_only_voter(metrics: &Metrics, id: u64) -> Result<(), ChangeError> {
     Ok(())
 }
 
+/// Whether a majority of each set of voters satisfies `fits`. There are two sets during a membership change.
+pub(crate) fn is_quorum(voters: &[BTreeSet<u64>], fits: impl Fn(u64) -> bool) -> bool {
+    !voters.is_empty() && voters.iter().all(|set| set.iter().filter(|id| fits(**id)).count() * 2 > set.len())
+}
+
 /// The time since a follower's last answer.
 pub(crate) fn since_last_answer(metrics: &Metrics, id: u64) -> Option<Duration> {
     let last_contact = metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?;

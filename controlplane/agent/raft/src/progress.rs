@@ -12,12 +12,16 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use weft_state::{Changes, State, Store};
 
+use crate::liveness::DiskLatency;
 use crate::space::Space;
 use crate::types::{LogId, StoredMembership, Types};
 
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) space: Arc<Space>,
+    pub(crate) disk_latency: DiskLatency,
+    /// Whether this server has no leader, and has reached a quorum of working servers with its last probe.
+    pub(crate) is_ready_to_lead: AtomicBool,
     /// Notified whenever the log has grown by some hundred kilobytes.
     pub(crate) log_grown: Notify,
     /// When this server last logged that another one was recovered with different members.
@@ -30,6 +34,8 @@ pub(crate) struct Progress {
     snapshot_requested: AtomicBool,
     snapshot_urgent: AtomicBool,
     urgent_purge: AtomicU64,
+    /// The term in which this server leads without reaching a quorum.
+    silent_term: Mutex<Option<u64>>,
     /// The end that the log had before it was cut at a gap, until the log has reached that end again.
     former_log_end: Mutex<Option<LogId>>,
 }
@@ -121,6 +127,16 @@ impl Progress {
     /// Whether a follower whose log ends at `matched` needs entries that the log has no room for.
     pub(crate) fn delays_urgent_purge(&self, matched: LogId) -> bool {
         matched.index < self.urgent_purge.load(Ordering::Relaxed)
+    }
+
+    /// Stops this server's heartbeats and replication in a term, or with `None` resumes them. Returns whether they were
+    /// stopped.
+    pub(crate) fn set_silent(&self, term: Option<u64>) -> bool {
+        std::mem::replace(&mut *self.silent_term.lock(), term).is_some()
+    }
+
+    pub(crate) fn is_silent(&self, term: u64) -> bool {
+        *self.silent_term.lock() == Some(term)
     }
 
     pub(crate) fn former_log_end(&self) -> Option<LogId> {

@@ -30,6 +30,7 @@ use crate::full_disk::{self, Reports, mirror, quorum_read, shorten};
 use crate::inbound::PeerHandler;
 use crate::last_contact::LastContact;
 use crate::leader_calls::{self, EncodedCall};
+use crate::liveness;
 use crate::log_limit;
 use crate::member::Server;
 use crate::member_calls;
@@ -71,6 +72,7 @@ struct Running {
     proposer: AbortOnDropHandle<()>,
     _watch: AbortOnDropHandle<()>,
     _read_rounds: AbortOnDropHandle<()>,
+    _liveness: AbortOnDropHandle<()>,
     _verifier: AbortOnDropHandle<()>,
     _disk: [AbortOnDropHandle<()>; 4],
 }
@@ -163,6 +165,7 @@ impl Raft {
             dir_released,
             _watch: watch,
             _disk: disk_tasks,
+            _liveness: spawn_owned(liveness::run(Arc::clone(&core))),
             _read_rounds: spawn_owned(read_loop.run(Arc::clone(&core))),
             proposer: spawn_owned(proposer::run(Arc::clone(&core), proposals)),
             // Regularly compares the hashes of all servers' states.

@@ -3,7 +3,7 @@
 //! With the feature `mutants`, `WEFT_MUTANT=M3` activates mutant M3 in this process, and its test must fail. Release
 //! builds refuse the feature; without it, [`active`] is a constant and the binary contains no mutants.
 
-/// The mutants, in the order of their numbers M1 to M34.
+/// The mutants, in the order of their numbers M1 to M39.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// Bug: a log append is acknowledged before it is synced to disk.
@@ -74,6 +74,16 @@ pub enum Mutant {
     PurgeDeletesLiveEntry,
     /// Bug: proxies get no revoked certificates.
     RevocationIsIgnored,
+    /// Bug: a leader that reaches no quorum keeps sending heartbeats, so that its followers vote for nobody else.
+    LeaderWithoutQuorumStays,
+    /// Bug: a leader whose disk hangs keeps its leadership.
+    StalledLeaderStays,
+    /// Bug: the only server that reaches a quorum does not fetch the log entries that it needs for its election.
+    LaggingCandidateWaits,
+    /// Bug: a recovery prefers the longest log, whatever its last term.
+    LongestLogWins,
+    /// Bug: a survivor takes no notice of a recovery that has happened without it.
+    LateSurvivorContinues,
 }
 
 /// Whether the mutant is active in this process: never without the feature `mutants`.

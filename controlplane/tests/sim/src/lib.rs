@@ -17,6 +17,7 @@ mod invariants;
 mod nemesis;
 mod net;
 mod panics;
+mod partitions;
 mod plan;
 mod report;
 mod run;
@@ -24,4 +25,4 @@ mod sampler;
 mod server;
 
 pub use report::{Report, Violation};
-pub use run::{run, run_installing};
+pub use run::{Scenario, run};

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+use weft_sim::{Scenario, run};
 
 /// Simulate whole clusters under faults, one for each seed, and check their invariants.
 #[derive(Parser)]
@@ -30,9 +31,9 @@ struct Options {
     /// violation
     #[arg(long, default_value_t = 300)]
     patience: u64,
-    /// Make servers fall behind, so that they receive raft snapshots all the time
-    #[arg(long)]
-    installing: bool,
+    /// The kind of faults to draw
+    #[arg(long, value_enum, default_value_t = Scenario::Faults)]
+    scenario: Scenario,
     /// Show the faults and every report, not only violations
     #[arg(long, short)]
     verbose: bool,
@@ -83,16 +84,12 @@ fn work(options: &Options, progress: &Progress) {
             return;
         }
         lock(&progress.running).insert(seed, Instant::now());
-        let run = if options.installing { weft_sim::run_installing } else { weft_sim::run };
-        let report = run(seed);
-        if options.verbose {
-            println!("{}", report.faults.join("\n"));
-        }
+        let report = run(options.scenario, seed);
         if options.verbose || !report.violations.is_empty() {
-            println!("{report}");
+            println!("{}\n{report}", report.faults.join("\n"));
         }
         if options.twice {
-            let again = run(seed);
+            let again = run(options.scenario, seed);
             if again.trace != report.trace {
                 println!("seed {seed} gave another result the second time:\n{report}\n{again}");
             }
@@ -127,8 +124,7 @@ fn again(seed: u64, options: &Options) -> String {
         Ok(mutant) => (format!("WEFT_MUTANT={mutant} "), "--features weft-sim/mutants "),
         Err(_) => (String::new(), ""),
     };
-    let installing = if options.installing { "--installing " } else { "" };
-    format!("reproduce with: {mutant}cargo run -p weft-sim {features}-- {installing}--verbose --seeds {seed}")
+    format!("reproduce with: {mutant}cargo run -p weft-sim {features}-- {}", options.scenario.arguments(seed))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -49,6 +49,14 @@ impl Plan {
         let mut rng = rng(seed, 5);
         Self { snapshot_after: rng.random_range(3..20), log_kept: 0, installs_snapshots: true, ..Self::of(seed) }
     }
+
+    /// The plan for a partial partition, on links that otherwise lose nothing.
+    pub(crate) fn partitioned(seed: u64) -> Self {
+        let mut rng = rng(seed, 7);
+        let servers = [3, 4, 5, 5, 5, 7][rng.random_range(0..6)];
+        let conditions = NetworkConditions { delay_max: rng.random_range(1..=10), ..FAULT_FREE };
+        Self { servers, conditions, ..Self::of(seed) }
+    }
 }
 
 /// Random numbers for one purpose in a simulation, such as the faults. The numbers for different purposes are

@@ -15,10 +15,29 @@ use crate::nemesis::Nemesis;
 use crate::plan::{Plan, rng};
 use crate::report::Report;
 use crate::sampler::Sampler;
-use crate::{clients, panics};
+use crate::{clients, panics, partitions};
 
 /// How long the simulated clients continue after the last fault.
 const AFTER_LAST_FAULT: Duration = Duration::from_millis(500);
+
+/// What a simulation draws from its seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Scenario {
+    /// Crashes, partitions and failing disks under the load of clients
+    Faults,
+    /// Servers that fall behind, so that they receive raft snapshots all the time
+    Installing,
+    /// Partial partitions and hanging disks that leave a connected majority
+    Partitions,
+}
+
+impl Scenario {
+    /// The arguments with which `weft-sim` repeats a simulation.
+    #[must_use]
+    pub fn arguments(self, seed: u64) -> String {
+        format!("--scenario {self:?} --verbose --seeds {seed}").to_lowercase()
+    }
+}
 
 /// Simulates a cluster with this seed on this thread.
 ///
@@ -27,19 +46,7 @@ const AFTER_LAST_FAULT: Duration = Duration::from_millis(500);
 /// moment, and the order of standard hash maps. [`Report::trace`] tells whether two simulations were
 /// identical.
 #[must_use]
-pub fn run(seed: u64) -> Report {
-    run_plan(Plan::of(seed))
-}
-
-/// Simulates the cluster of this seed like [`run`], but followers install raft snapshots all the time while
-/// entries are committed.
-#[must_use]
-pub fn run_installing(seed: u64) -> Report {
-    run_plan(Plan::installing(seed))
-}
-
-fn run_plan(plan: Plan) -> Report {
-    let seed = plan.seed;
+pub fn run(scenario: Scenario, seed: u64) -> Report {
     let _simulation = weft_raft::simulate(rng(seed, 4).next_u64());
     panics::collect();
     let mut builder = Builder::new_current_thread();
@@ -48,7 +55,11 @@ fn run_plan(plan: Plan) -> Report {
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_be_bytes()));
     let runtime = builder.build();
     let report = match runtime {
-        Ok(runtime) => runtime.block_on(simulate(plan)),
+        Ok(runtime) => match scenario {
+            Scenario::Faults => runtime.block_on(simulate(Plan::of(seed))),
+            Scenario::Installing => runtime.block_on(simulate(Plan::installing(seed))),
+            Scenario::Partitions => runtime.block_on(partitions::simulate(Plan::partitioned(seed))),
+        },
         Err(error) => Report { violations: vec![crate::Violation::new("I20", error.to_string())], ..Report::default() },
     };
     panics::stop();

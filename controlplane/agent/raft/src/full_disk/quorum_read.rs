@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::mirror;
 use super::survey::{self, Position};
 use crate::core::Core;
+use crate::membership::is_quorum;
 use crate::types::LogId;
 
 /// The entry up to which a state must be applied to be current.
@@ -64,11 +65,6 @@ async fn find_point(core: &Core, voters: &[BTreeSet<u64>]) -> Option<ReadPoint> 
             return Some(point);
         }
     }
-}
-
-/// Whether a majority of each set of voters satisfies `fits`. There are two sets during a membership change.
-pub(super) fn is_quorum(voters: &[BTreeSet<u64>], fits: impl Fn(u64) -> bool) -> bool {
-    !voters.is_empty() && voters.iter().all(|set| set.iter().filter(|id| fits(**id)).count() * 2 > set.len())
 }
 
 /// Finds the entry up to which a state must be applied to be current. `None` if the servers' positions do not prove

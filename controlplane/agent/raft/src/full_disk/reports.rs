@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::quorum_read::is_quorum;
 use crate::core::Core;
+use crate::membership::is_quorum;
 use crate::space::DiskState;
 
 /// A server repeats its report at least once a second. After this time without one, its disk is not known.

@@ -129,6 +129,11 @@ impl WriteGroup {
                 self.acks.push(Ack::Done(done));
             }
 
+            Job::Sync(done) => {
+                // Without a write, a sync may not reach the disk. Nothing reads this record.
+                self.batch.add(RecordChange::Metadata("synced", Vec::new()));
+                self.acks.push(Ack::Done(done));
+            }
             Job::Stop(done) => {
                 self.stop = true;
                 self.acks.push(Ack::Done(done));

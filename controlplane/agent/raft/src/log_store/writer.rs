@@ -38,6 +38,7 @@ pub(super) enum Job {
     Committed(LogId),
     Truncate { after: Option<LogId>, done: Done },
     Purge { upto: LogId, done: Done },
+    Sync(Done),
     Stop(Done),
 }
 
@@ -66,6 +67,7 @@ impl Writer {
         while let Some(first) = self.jobs.recv().await {
             let group = self.collect_group(first).unwrap_or_else(|error| abort_process("encode a log entry", &error));
 
+            self.progress.disk_latency.begin_write();
             let written = self.records.write(group.batch.clone());
             failpoint::hit("log.written");
             if simulation::active() {
@@ -76,6 +78,7 @@ impl Writer {
             {
                 return;
             }
+            self.progress.disk_latency.end_write();
 
             // The group is durable, so its jobs can be acknowledged.
             let stop = group.stop;
@@ -157,6 +160,7 @@ impl Writer {
         }
         self.records.sync()?;
         self.progress.count_sync();
+        self.progress.disk_latency.record_sync();
         self.progress.space.written(group.batch.bytes() as u64);
         Ok(())
     }

@@ -155,6 +155,10 @@ where
     }
 
     fn send(&mut self, request: AppendEntriesRequest<Types>) -> Result<(), RPCError<Types>> {
+        if self.peer.progress.is_silent(request.vote.leader_id.term) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("this leader reaches no quorum")));
+        }
+
         let frame = wire::encode_append(&request).map_err(codec_error)?;
         let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let has_entries = !request.entries.is_empty();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
+use tokio::time::Instant;
 use weft_raft::disk::{RecordBatch, RecordChange};
 
 /// How a simulated server is stopped.
@@ -56,6 +57,8 @@ pub(crate) struct DiskState {
     pub(crate) full: bool,
     /// The maximum duration of a sync of the disk, in milliseconds.
     pub(crate) sync_ms_max: u64,
+    /// No write to the log ends before this time.
+    pub(crate) hangs_until: Option<Instant>,
     /// Whether the disk has returned an injected error in this run of the server, after which the server must abort.
     failed: bool,
     /// Whether the disk has returned an injected error for the log, after which nothing may be written to it. A failed
@@ -85,6 +88,7 @@ impl DiskState {
             fail_sync: false,
             full: false,
             sync_ms_max: HEALTHY_SYNC_MS_MAX,
+            hangs_until: None,
             failed: false,
             log_failed: false,
             writes_after_failure: 0,
@@ -210,7 +214,8 @@ impl DiskState {
     }
 
     pub(super) fn latency(&mut self) -> Duration {
-        Duration::from_millis(self.rng.random_range(0..=self.sync_ms_max))
+        let hang = self.hangs_until.map(|until| until.saturating_duration_since(Instant::now()));
+        hang.unwrap_or_default() + Duration::from_millis(self.rng.random_range(0..=self.sync_ms_max))
     }
 
     fn count_write_after_failure(&mut self) {

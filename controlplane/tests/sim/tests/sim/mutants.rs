@@ -9,15 +9,23 @@ use std::process::Command;
 const SEEDS: &str = "0..200";
 
 /// Simulates with a mutant until an invariant is violated, and returns the output of `weft-sim`.
-fn broken_by(mutant: &str) -> String {
+fn broken_by(scenario: &str, mutant: &str) -> String {
     let mut simulation = Command::new(env!("CARGO_BIN_EXE_weft-sim"));
-    let output = simulation.args(["--stop", "--seeds", SEEDS]).env("WEFT_MUTANT", mutant).output().unwrap();
+    let output = simulation
+        .args(["--stop", "--scenario", scenario, "--seeds", SEEDS])
+        .env("WEFT_MUTANT", mutant)
+        .output()
+        .unwrap();
     assert!(!output.status.success(), "{mutant} violates no invariant under the seeds {SEEDS}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
 fn found(mutant: &str, invariants: &[&str]) {
-    let what = broken_by(mutant);
+    found_in("faults", mutant, invariants);
+}
+
+fn found_in(scenario: &str, mutant: &str, invariants: &[&str]) {
+    let what = broken_by(scenario, mutant);
     let named = |invariant: &&str| what.contains(&format!("broken {invariant}: "));
     assert!(invariants.iter().any(named), "{mutant} violates none of {invariants:?}:\n{what}");
 }
@@ -70,4 +78,19 @@ fn m11_forgotten_request_ids() {
 #[test]
 fn m17_a_leader_without_a_quorum() {
     found("M17", &["committed", "I1", "I2", "one leader"]);
+}
+
+#[test]
+fn m35_a_leader_without_a_quorum_that_keeps_its_followers() {
+    found_in("partitions", "M35", &["I25"]);
+}
+
+#[test]
+fn m36_a_leader_whose_disk_hangs() {
+    found_in("partitions", "M36", &["I25"]);
+}
+
+#[test]
+fn m37_a_candidate_that_lags() {
+    found_in("partitions", "M37", &["I25"]);
 }

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use weft_sim::Report;
+use weft_sim::{Report, Scenario, run};
 
-/// The reports of the first seeds. `flag` is the option that makes `weft-sim` simulate in the same way.
-fn run_all(seeds: u64, flag: &str, run: fn(u64) -> Report) -> Vec<Report> {
+/// The reports of the first seeds.
+fn run_all(scenario: Scenario, seeds: u64) -> Vec<Report> {
     let next = AtomicU64::new(0);
     let reports = Mutex::new(Vec::new());
     thread::scope(|scope| {
@@ -16,7 +16,7 @@ fn run_all(seeds: u64, flag: &str, run: fn(u64) -> Report) -> Vec<Report> {
                 while let seed = next.fetch_add(1, Ordering::Relaxed)
                     && seed < seeds
                 {
-                    let report = run(seed);
+                    let report = run(scenario, seed);
                     reports.lock().unwrap().push(report);
                 }
             });
@@ -26,7 +26,7 @@ fn run_all(seeds: u64, flag: &str, run: fn(u64) -> Report) -> Vec<Report> {
     let broken = reports.iter().filter(|report| !report.violations.is_empty());
     let broken: Vec<_> = broken
         .map(|report| {
-            format!("{report}\n  reproduce with: cargo run -p weft-sim -- {flag}--verbose --seeds {}", report.seed)
+            format!("{report}\n  reproduce with: cargo run -p weft-sim -- {}", scenario.arguments(report.seed))
         })
         .collect();
     assert!(broken.is_empty(), "{}", broken.join("\n"));
@@ -36,14 +36,22 @@ fn run_all(seeds: u64, flag: &str, run: fn(u64) -> Report) -> Vec<Report> {
 #[test]
 #[cfg_attr(feature = "mutants", ignore = "mutants may be active")]
 fn no_invariant_is_violated_under_a_few_seeds() {
-    run_all(24, "", weft_sim::run);
+    run_all(Scenario::Faults, 24);
 }
 
 /// No invariant may be violated when followers install raft snapshots during writes.
 #[test]
 #[cfg_attr(feature = "mutants", ignore = "mutants may be active")]
 fn raft_snapshots_are_installed_while_entries_are_committed() {
-    let reports = run_all(8, "--installing ", weft_sim::run_installing);
+    let reports = run_all(Scenario::Installing, 8);
     let snapshots: u64 = reports.iter().map(|report| report.snapshots).sum();
     assert!(snapshots > 8, "{snapshots} raft snapshots");
+}
+
+#[test]
+#[cfg_attr(feature = "mutants", ignore = "mutants may be active")]
+fn a_connected_majority_gets_a_leader() {
+    let reports = run_all(Scenario::Partitions, 100);
+    let elections = reports.iter().filter(|report| report.leaders > 1).count();
+    assert!(elections > 30, "only {elections} partitions needed an election");
 }
