@@ -173,6 +173,12 @@ pub const REGISTRATION_CAS: u32 = VERSION_0_4;
 /// The feature level from which the state records backups.
 pub const BACKUPS: u32 = VERSION_0_4;
 
+/// The feature level of version 0.5.0.
+pub(crate) const VERSION_0_5: u32 = 14;
+
+/// The feature level that a server needs to join a cluster which a recovery has given a new incarnation.
+pub const INCARNATIONS: u32 = VERSION_0_5;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -386,6 +392,8 @@ pub const FEATURES: &[Feature] = &[
         name: "pruning of deleted names",
         is_written_by: |command| matches!(command, Command::Prune),
     },
+    // Each server stores the incarnation beside its log.
+    Feature { level: INCARNATIONS, name: "incarnations of a recovered cluster", is_written_by: |_| false },
 ];
 
 /// Whether a command names a grant, or writes an ACL rule or an invariant about grants.

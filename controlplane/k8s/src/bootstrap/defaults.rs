@@ -29,6 +29,7 @@ const fn version(release: Release) -> &'static str {
         Release::V0_2 => "2",
         Release::V0_3 => "3",
         Release::V0_4 => "4",
+        Release::V0_5 => "5",
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::feature::{VERSION_0_2, VERSION_0_3, VERSION_0_4};
+use crate::feature::{VERSION_0_2, VERSION_0_3, VERSION_0_4, VERSION_0_5};
 
 /// The release that created a cluster or a Kubernetes installation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -16,14 +16,16 @@ pub enum Release {
     V0_2,
     #[serde(rename = "0.3")]
     V0_3,
-    /// A newer controller may report a later release, whose defaults are closest to these.
-    #[serde(rename = "0.4", other)]
+    #[serde(rename = "0.4")]
     V0_4,
+    /// A newer controller may report a later release, whose defaults are closest to these.
+    #[serde(rename = "0.5", other)]
+    V0_5,
 }
 
 impl Release {
-    pub const ALL: [Self; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
-    pub const CURRENT: Self = Self::V0_4;
+    pub const ALL: [Self; 5] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
+    pub const CURRENT: Self = Self::V0_5;
 
     /// The feature level that a cluster records when this release creates it. Version 0.1 recorded none.
     #[must_use]
@@ -33,6 +35,7 @@ impl Release {
             Self::V0_2 => VERSION_0_2,
             Self::V0_3 => VERSION_0_3,
             Self::V0_4 => VERSION_0_4,
+            Self::V0_5 => VERSION_0_5,
         }
     }
 
@@ -50,6 +53,7 @@ impl fmt::Display for Release {
             Self::V0_2 => "0.2",
             Self::V0_3 => "0.3",
             Self::V0_4 => "0.4",
+            Self::V0_5 => "0.5",
         })
     }
 }

@@ -18,38 +18,38 @@ use crate::large_mesh::{after, entry};
 
 /// What each release does without a setting, beginning with 0.1. A column never changes once it is released.
 const RELEASED_DEFAULTS: &str = r#"
-    revocable_leaves false false true true
-    revoke_on_delete false false true true
-    cut_on_delete true true true false
-    namespace_isolation false false true true
-    caller_address "localhost" "localhost" "auto" "auto"
-    direct_calls false false "auto" "auto"
-    transparent_destinations "all" "on_demand" "on_demand" "on_demand"
-    transparent_networks "wide" "wide" "narrow" "narrow"
-    protocol_detection false false true true
-    report_interval_ms 5000 5000 "auto" "auto"
-    edge_retention_days 90 90 90 90
-    use_remembered_edges false false false true
-    limit_log_files false false false true
-    grpc_method_metrics true true true false
-    count_plain_requests false false false true
-    allow_long_responses false false true true
-    connect_retries false false true true
-    keep_promoted_canaries false false true true
-    list_namespaces false false true true
-    csr_max_per_second 50 2500 2500 2500
-    connectInject.enforceNameOwners false true true true
-    connectInject.allowPlainText false false true true
-    connectInject.allowByDefault false false true true
-    connectInject.kubeconfigAccess false false true true
-    connectInject.metrics.defaultEnableMerging false false true true
-    connectInject.consulNamespaces.mirroringK8S false true true true
-    connectInject.standardAppProtocol false true true true
-    connectInject.protocolsFromPortNames false false true true
-    connectInject.verifyEnvoy false false false true
-    connectInject.apiGateway.managedGatewayClass.program "envoy" "envoy" "weft" "weft"
-    meshGateway.program "envoy" "envoy" "weft" "weft"
-    server.limits.recommended false false false true
+    revocable_leaves false false true true true
+    revoke_on_delete false false true true true
+    cut_on_delete true true true false false
+    namespace_isolation false false true true true
+    caller_address "localhost" "localhost" "auto" "auto" "auto"
+    direct_calls false false "auto" "auto" "auto"
+    transparent_destinations "all" "on_demand" "on_demand" "on_demand" "on_demand"
+    transparent_networks "wide" "wide" "narrow" "narrow" "narrow"
+    protocol_detection false false true true true
+    report_interval_ms 5000 5000 "auto" "auto" "auto"
+    edge_retention_days 90 90 90 90 90
+    use_remembered_edges false false false true true
+    limit_log_files false false false true true
+    grpc_method_metrics true true true false false
+    count_plain_requests false false false true true
+    allow_long_responses false false true true true
+    connect_retries false false true true true
+    keep_promoted_canaries false false true true true
+    list_namespaces false false true true true
+    csr_max_per_second 50 2500 2500 2500 2500
+    connectInject.enforceNameOwners false true true true true
+    connectInject.allowPlainText false false true true true
+    connectInject.allowByDefault false false true true true
+    connectInject.kubeconfigAccess false false true true true
+    connectInject.metrics.defaultEnableMerging false false true true true
+    connectInject.consulNamespaces.mirroringK8S false true true true true
+    connectInject.standardAppProtocol false true true true true
+    connectInject.protocolsFromPortNames false false true true true
+    connectInject.verifyEnvoy false false false true true
+    connectInject.apiGateway.managedGatewayClass.program "envoy" "envoy" "weft" "weft" "weft"
+    meshGateway.program "envoy" "envoy" "weft" "weft" "weft"
+    server.limits.recommended false false false true true
 "#;
 
 #[test]
