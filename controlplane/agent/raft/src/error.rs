@@ -16,7 +16,11 @@ pub enum StartError {
     #[error("{path} has format {found}, this version of weft reads format {known}")]
     Format { path: PathBuf, found: String, known: u32 },
     /// Acknowledged data is missing or unreadable. Starting would hide the loss.
-    #[error("{path} is damaged: {why}; restore it from a backup, or remove the directory and let this server rejoin")]
+    #[error(
+        "{path} is damaged: {why}. Keep this data directory, because it may hold the only copy of some writes. If the \
+         other servers have a leader, start this one with a new --data-dir; otherwise recover another server, or restore \
+         a backup into a new directory"
+    )]
     Damaged { path: PathBuf, why: String },
     /// A purge of an earlier version has deleted a log entry, and neither a raft snapshot nor another voter has it.
     #[error(
@@ -26,6 +30,11 @@ pub enum StartError {
          --skip-missing-entry`. A restored backup would lose all writes since the backup"
     )]
     MissingEntry { path: PathBuf, index: u64 },
+    /// A file of the data directory belongs to another user.
+    #[error(
+        "{path}: {why}. Run weft as the owner of the data directory, or give all of its files to this user with `chown -R`"
+    )]
+    Denied { path: PathBuf, why: String },
     /// An operation on a file of the data directory failed.
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
@@ -40,7 +49,12 @@ pub enum StartError {
 impl StartError {
     pub(crate) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
-        move |source| Self::Io { path, source }
+        move |source| {
+            if source.kind() == io::ErrorKind::PermissionDenied {
+                return Self::Denied { path, why: source.to_string() };
+            }
+            Self::Io { path, source }
+        }
     }
 
     pub(crate) fn damaged(path: &Path, why: impl Into<String>) -> Self {

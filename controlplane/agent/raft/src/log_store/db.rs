@@ -304,6 +304,10 @@ fn sync_write_ahead_logs(path: &Path) -> io::Result<()> {
 }
 
 fn open_error(path: &Path, error: rocksdb::Error) -> StartError {
+    // RocksDB reports some files that it may not read as corrupt.
+    if error.as_ref().contains("Permission denied") {
+        return StartError::Denied { path: path.to_owned(), why: error.into_string() };
+    }
     if error.kind() == ErrorKind::IOError {
         return StartError::io(path)(io_error(error));
     }
