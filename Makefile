@@ -152,7 +152,7 @@ selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judg
 
 sim: setup ## simulate whole clusters in one process, one run per seed; SEEDS=0..5000
 	@$(ENV); $(BUILD) --bin weft --bin weft-sim; sim=$$CARGO_TARGET_DIR/debug/weft-sim; \
-	    for scenario in faults partitions; do $$sim --scenario $$scenario --seeds $(or $(SEEDS),0..5000); done; \
+	    for scenario in faults partitions recovery; do $$sim --scenario $$scenario --seeds $(or $(SEEDS),0..5000); done; \
 	    $$sim --scenario installing --seeds $(or $(INSTALLING),$(SEEDS),0..500)
 
 fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500

@@ -7,6 +7,7 @@ use anyhow::Context;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 use weft_host::Reload;
+use weft_membership::formation;
 use weft_settings::machine::MachineConfig;
 use weft_settings::{ClusterConfig, Config};
 
@@ -43,16 +44,30 @@ pub fn run(config: Config) -> anyhow::Result<()> {
     thread.join().unwrap_or_else(|_| anyhow::bail!("the agent has panicked"))
 }
 
-/// Starts the agent and runs it until a signal stops it or it ends by itself.
+/// Runs the agent, and starts it again whenever a recovery has changed its Raft log.
 async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
     let mut signals = Signals::new().context("signals")?;
+    loop {
+        match serve_once(&config, log.clone(), &mut signals).await {
+            Err(error) if is_restart(&error) => {}
+            outcome => return outcome,
+        }
+    }
+}
+
+fn is_restart(error: &anyhow::Error) -> bool {
+    error.downcast_ref() == Some(&formation::Stop::Restart)
+}
+
+/// Starts the agent and runs it until a signal stops it or it ends by itself.
+async fn serve_once(config: &Config, log: Logging, signals: &mut Signals) -> anyhow::Result<()> {
     let hangup = signal(SignalKind::hangup()).context("signals")?;
     let mut agent = tokio::select! {
-        agent = Agent::start_with_log(&config, log) => agent?,
+        agent = Agent::start_with_log(config, log) => agent?,
         _ = signals.stop() => return Ok(()),
     };
 
-    banner::print(&config, agent.node(), agent.addresses());
+    banner::print(config, agent.node(), agent.addresses());
     let _reloading = AbortOnDropHandle::new(weft_tasks::spawn(reload_on(hangup, agent.reloads().clone())));
     let _alive = AbortOnDropHandle::new(weft_tasks::spawn(systemd::run(agent.joined())));
 
@@ -72,18 +87,21 @@ async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
             }
             Ok(())
         }
-        ended = agent.ended() => {
+        ended = agent.ended() => match ended {
+            Ok(()) => {
+                systemd::stopping();
+                Ok(())
+            }
+            Err(error) if is_restart(&error) => Err(error),
             // After an error, end at once instead of shutting down in order: other components may be broken too.
-            ended?;
-            systemd::stopping();
-            Ok(())
-        }
+            Err(error) => return Err(error),
+        },
     };
 
     tokio::select! {
         () = agent.shutdown() => outcome,
         // A second signal stops the agent without waiting for the orderly shutdown.
-        _ = signals.stop() => outcome,
+        _ = signals.stop() => Ok(()),
     }
 }
 

@@ -172,7 +172,10 @@ impl Serving {
             streams.await;
             while self.listeners.join_next().await.is_some() {}
         };
-        timeout(max_wait, drained).await.is_ok()
+        let is_drained = timeout(max_wait, drained).await.is_ok();
+        // The next agent in this process needs the ports.
+        self.listeners.shutdown().await;
+        is_drained
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use serde_json::json;
+use weft_testkit::skip;
 use weft_testkit::{Cluster, Server, run, until_ok};
 
 /// Runs `weft operator raft recover` on a server's data directory.
@@ -37,7 +39,7 @@ async fn the_last_of_three_servers_recovers_alone_and_others_join() {
     let (code, output) = recover(survivor, &["stranger"]).await;
     assert!(code == 1 && output.contains("\"stranger\" is not one of these servers"), "{output}");
     let (code, output) = recover(survivor, &[]).await;
-    assert!(code == 0 && output.contains("The members were replaced"), "{output}");
+    assert!(code == 0 && output.contains("The recovery is prepared"), "{output}");
     survivor.restart();
     survivor.put("/v1/kv/b", "2").await;
     let name = survivor.setup.name.clone();
@@ -67,7 +69,7 @@ async fn the_last_of_three_servers_recovers_alone_and_others_join() {
     cluster.servers[left].voters("three voters", |voters| voters == ["n1", "n2", "n3"]).await;
     cluster.wait_formed().await;
     for server in &cluster.servers {
-        assert_eq!(server.get("/v1/kv/?keys").await, serde_json::json!(["a", "b"]));
+        assert_eq!(server.get("/v1/kv/?keys").await, json!(["a", "b"]));
     }
 }
 
@@ -95,7 +97,7 @@ async fn all_servers_can_change_their_addresses_at_once() {
         if moved { Ok(()) } else { Err(format!("{peers:?}")) }
     })
     .await;
-    assert_eq!(cluster.servers[1].get("/v1/kv/?keys").await, serde_json::json!(["a", "b"]));
+    assert_eq!(cluster.servers[1].get("/v1/kv/?keys").await, json!(["a", "b"]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -127,11 +129,8 @@ async fn two_of_five_servers_recover_with_new_addresses() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn survivors_with_different_peers_refuse_each_other() {
-    let mut cluster = Cluster::formed(3).await;
-    for server in &mut cluster.servers {
-        server.terminate().await;
-    }
+async fn survivors_agree_on_the_most_recent_log_whatever_their_peers() {
+    let mut cluster = stopped_with_a_lagging_server().await;
     for (server, peers) in cluster.servers.iter_mut().zip([["n1", "n2"], ["n1", "n3"]]) {
         let (code, output) = recover(server, &peers).await;
         assert_eq!(code, 0, "{output}");
@@ -139,11 +138,114 @@ async fn survivors_with_different_peers_refuse_each_other() {
     }
 
     for server in &cluster.servers[..2] {
-        until_ok("the other server is refused", Duration::from_secs(30), async || {
-            let log = server.log();
-            if log.contains("recovered with different --peer lists") { Ok(()) } else { Err(log) }
-        })
-        .await;
-        assert_eq!(server.get("/v1/status/leader").await, "");
+        server.voters("two voters", |voters| voters == ["n1", "n2"]).await;
+        assert_eq!(server.get("/v1/kv/?keys").await, json!(["last"]));
     }
+    assert!(cluster.servers[0].setup.data_dir.join("set-aside/1/raft/log/CURRENT").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_wrong_survivor_waits_for_the_one_that_the_dry_run_names() {
+    let mut cluster = stopped_with_a_lagging_server().await;
+    let [lagging, current, _] = &mut cluster.servers[..] else { panic!("expected three servers") };
+    let [lagging_dir, current_dir] = [&*lagging, &*current].map(|server| server.setup.data_dir.display().to_string());
+    let dry_run = ["operator", "raft", "recover", "--dry-run", "--data-dir", &lagging_dir, "--compare", &current_dir];
+    let advice = run(&dry_run).await.stdout;
+    assert!(
+        advice.contains("has term ") && advice.contains(&format!("Recover the server of {current_dir}:")),
+        "{advice}"
+    );
+
+    current.restart();
+    current.get("/v1/agent/self").await;
+    assert_eq!(recover(lagging, &[]).await.0, 0);
+    lagging.restart();
+    wait_for_log(lagging, "has a more recent one").await;
+    lagging.get("/v1/agent/self").await;
+
+    current.terminate().await;
+    assert_eq!(recover(current, &[]).await.0, 0);
+    current.restart();
+    assert_eq!(lagging.get("/v1/kv/?keys").await, json!(["last"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_survivor_says_that_it_has_more_and_keeps_its_files() {
+    let mut cluster = stopped_with_a_lagging_server().await;
+    let [lagging, late, _] = &mut cluster.servers[..] else { panic!("expected three servers") };
+    assert_eq!(recover(lagging, &[]).await.0, 0);
+    lagging.restart();
+    lagging.put("/v1/kv/since", "1").await;
+
+    for peers in [&["n1", "n2", "n3"][..], &[]] {
+        assert_eq!(recover(late, peers).await.0, 0);
+        late.restart();
+        let (code, log) = late.ended().await;
+        assert!(code == Some(1) && log.contains("but its log is more recent"), "{log}");
+    }
+    wait_for_log(lagging, "whose log is more recent").await;
+
+    late.setup.more.push("--rejoin-as-new".to_owned());
+    late.restart();
+    assert_eq!(late.get("/v1/kv/?keys").await, json!(["since"]));
+
+    // The files that were set aside are a data directory with the missing write.
+    lagging.kill();
+    late.kill();
+    late.setup.data_dir.push("set-aside/1");
+    assert_eq!(recover(late, &[]).await.0, 0);
+    late.restart();
+    assert_eq!(late.get("/v1/kv/?keys").await, json!(["last"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_does_not_replace_a_working_cluster() {
+    let mut cluster = Cluster::formed(3).await;
+    cluster.servers[0].terminate().await;
+    assert_eq!(recover(&cluster.servers[0], &[]).await.0, 0);
+    cluster.servers[1].put("/v1/kv/a", "1").await;
+
+    cluster.servers[0].restart();
+    wait_for_log(&cluster.servers[0], "needs no recovery").await;
+    for server in &cluster.servers {
+        assert_eq!(server.get("/v1/kv/?keys").await, json!(["a"]));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_leaves_the_files_to_their_owner() {
+    if !rustix::process::geteuid().is_root() {
+        return skip("only root can write the files of another user");
+    }
+    let mut cluster = Cluster::formed(1).await;
+    let server = &mut cluster.servers[0];
+    server.kill();
+    let in_data_dir = |program: &str, arguments: &[&str]| {
+        let output = std::process::Command::new(program).args(arguments).current_dir(&server.setup.data_dir).output();
+        let output = output.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    };
+
+    in_data_dir("rm", &["server.lock", "raft/LOCK"]);
+    in_data_dir("chown", &["-R", "65534:65534", "."]);
+    assert_eq!(recover(server, &[]).await.0, 0);
+    assert_eq!(in_data_dir("find", &[".", "-uid", "0", "-or", "-gid", "0"]), "");
+}
+
+/// Three stopped servers, of which the first lacks the acknowledged key `last`.
+async fn stopped_with_a_lagging_server() -> Cluster {
+    let mut cluster = Cluster::formed(3).await;
+    cluster.servers[0].kill();
+    cluster.servers[1].put("/v1/kv/last", "1").await;
+    cluster.servers.iter_mut().for_each(Server::kill);
+    cluster
+}
+
+async fn wait_for_log(server: &Server, text: &str) {
+    until_ok(&format!("the log says {text:?}"), Duration::from_secs(30), async || {
+        let log = server.log();
+        if log.contains(text) { Ok(()) } else { Err(log) }
+    })
+    .await;
 }

@@ -6,10 +6,8 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::simulation;
 
-/// Runs file operations on a thread where they cannot delay heartbeats.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> io::Result<T> {
+/// Runs file operations on a thread where they cannot delay heartbeats. In a simulation they run in place.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     if simulation::active() {
         return work();
     }

@@ -1,9 +1,8 @@
-//! Replaces the members of a cluster in the data directory of a stopped server.
+//! Reads the log of a stopped server, and makes that server the only member of its cluster.
 //!
-//! A cluster that has lost its quorum, or all of its addresses, cannot commit a membership change. Instead,
-//! the new members are written to the log of one stopped server, with which the cluster continues. On its
-//! next start that server replicates them to the others. All entries in its log are kept, even those that
-//! were not known to be committed.
+//! A cluster that has lost its quorum cannot commit a membership change, so the change is appended to one log directly.
+//! All entries of that log are kept, even those that were not known to be committed, because the lost leader may have
+//! acknowledged them. Cluster formation decides which server does this, and keeps all other logs out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -15,15 +14,19 @@ use weft_model::{Command, Envelope, RequestId, Timestamp};
 use crate::data_dir::DataDir;
 use crate::disk::{Disk, RecordBatch, RecordChange, Records};
 use crate::error::StartError;
+use crate::log_end::LogEnd;
 use crate::log_store::{
     Durability, Recovered, ends, entry_record, log_membership, purged_record, skip_entry, vote_record,
 };
 use crate::member::Server;
-use crate::recovery_term;
 use crate::request::Request;
 use crate::snapshot::{LogBounds, SnapshotStore};
 use crate::storage::RealDisk;
 use crate::types::{Entry, LeaderId, LogId, Vote};
+
+/// A recovery continues at the next multiple of this term, so that a log from after a recovery counts as more recent than
+/// all logs from before it.
+const TERM_STEP: u64 = 1_000_000;
 
 /// A stopped server and the cluster as it last knew it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,83 +35,33 @@ pub struct StoppedServer {
     pub id: u64,
     /// The cluster's members, including this server.
     pub members: BTreeMap<u64, Server>,
-    /// The index of the last entry in this server's log.
-    pub last_index: u64,
+    pub log_end: LogEnd,
     /// The index of an entry that this server's log lacks, and that no raft snapshot covers.
     pub missing_entry: Option<u64>,
 }
 
-/// Reads the data directory of a stopped server.
+/// Reads the data directory of a stopped server. Its database is opened for reading only, and so gets no new files.
 ///
 /// # Errors
 /// The directory is in use, is damaged, or has not been used by a server.
 pub fn inspect(dir: &Path) -> Result<StoppedServer, StartError> {
-    OfflineDataDir::open(dir).map(|data_dir| data_dir.offline)
+    let data = DataDir::existing(dir)?;
+    let id = data.node_id();
+    OfflineLog::open(&RealDisk::read_only(Arc::new(data)), id).map(|log| log.server)
 }
 
-/// Replaces the members of a stopped server's cluster by appending directly to its log, without a quorum. The change is
-/// durable when this returns. If the log has lost an entry, the server continues without that entry.
+/// Runs [`OfflineLog::continue_alone`] in a data directory.
 ///
 /// # Errors
-/// As [`inspect`]; also when the server itself is not among the voters, or when an entry is missing and other members
-/// remain.
-pub fn recover(dir: &Path, members: BTreeMap<u64, Server>) -> Result<StoppedServer, StartError> {
-    let data_dir = OfflineDataDir::open(dir)?;
-
-    let voters: BTreeSet<u64> = members.iter().filter(|(_, server)| !server.read_replica).map(|(id, _)| *id).collect();
-    if !voters.contains(&data_dir.offline.id) {
-        let why = format!("server {} must be among the voters, because it has the data", data_dir.offline.id);
-        return Err(StartError::Config(why));
-    }
-    if let Some(index) = data_dir.offline.missing_entry
-        && members.len() > 1
-    {
-        let why = format!("no other server can stay a member: they have the log entry {index}, and this one lacks it");
-        return Err(StartError::Config(why));
-    }
-    let membership = Membership::new(vec![voters], members.clone());
-    let membership = membership.map_err(|error| StartError::Config(error.to_string()))?;
-
-    // Two entries are appended: one bars the removed servers' ids from reuse, and one has the new members.
-    let [retire_id, membership_id] = log_ids(data_dir.last, data_dir.term, &members);
-    let retired = data_dir.offline.members.keys().filter(|id| !members.contains_key(id)).copied().collect();
-    let entries = [
-        Entry { log_id: retire_id, payload: EntryPayload::Normal(retire(retired, retire_id.leader_id.term)?) },
-        Entry { log_id: membership_id, payload: EntryPayload::Membership(membership) },
-    ];
-
-    let last_index = membership_id.index;
-    data_dir.append(&entries, membership_id.leader_id.term)?;
-    Ok(StoppedServer { id: data_dir.offline.id, members, last_index, missing_entry: None })
+/// As [`inspect`] and [`OfflineLog::continue_alone`].
+pub fn recover(dir: &Path) -> Result<(), StartError> {
+    OfflineLog::in_directory(dir)?.continue_alone()
 }
 
-/// The ids of the two appended entries, in terms that the server has not seen.
-///
-/// Raft takes two logs to be equal up to any id that they share, so survivors with different logs must choose different ids.
-/// Each entry therefore has its own term, which also depends on the members and on the term of the last entry.
-fn log_ids(last: Option<LogId>, current_term: u64, members: &BTreeMap<u64, Server>) -> [LogId; 2] {
-    // A prime, so that terms which differ only in the checksum of an earlier recovery stay distinct.
-    const DISTINCT_TERMS: u64 = 1_000_003;
-
-    let index = last.map_or(0, |last| last.index + 1);
-    let last_term = last.map_or(0, |last| last.leader_id.term);
-    let unseen = recovery_term::first(current_term, members);
-    let term = unseen + 2 * (last_term % DISTINCT_TERMS);
-    [0, 1].map(|offset| LogId::new(LeaderId::new(term + offset), index + offset))
-}
-
-/// Marks the removed servers' ids as retired, so that they cannot be used again. The log entry has no random id and no
-/// time: several survivors with equal logs must write equal entries, because they have the same log id.
-fn retire(servers: BTreeSet<u64>, term: u64) -> Result<Request, StartError> {
-    let id = RequestId { origin: u64::MAX - term, sequence: 1 };
-    let envelope = Envelope::new(id, 1, Timestamp::default(), Command::Retire(servers));
-    Request::new(envelope).map_err(|error| StartError::Config(error.to_string()))
-}
-
-/// The opened data directory of a stopped server.
-struct OfflineDataDir {
+/// The log of a stopped server.
+pub struct OfflineLog {
     records: Arc<dyn Records>,
-    offline: StoppedServer,
+    pub server: StoppedServer,
     last: Option<LogId>,
     /// The entry up to which the log must be purged, because the newest raft snapshot covers entries that the log lacks.
     purge: Option<LogId>,
@@ -117,13 +70,18 @@ struct OfflineDataDir {
     term: u64,
 }
 
-impl OfflineDataDir {
-    /// Reads the members, the term and the end of the log from a data directory, and works out which repairs the log
-    /// needs. [`Self::append`] makes them.
-    fn open(dir: &Path) -> Result<Self, StartError> {
+impl OfflineLog {
+    fn in_directory(dir: &Path) -> Result<Self, StartError> {
         let data = DataDir::existing(dir)?;
         let id = data.node_id();
-        let disk = RealDisk::new(Arc::new(data), Durability::Synced);
+        Self::open(&RealDisk::new(Arc::new(data), Durability::Synced), id)
+    }
+
+    /// Reads the members, the term and the end of the log of the server `id`, and works out which repairs the log needs.
+    ///
+    /// # Errors
+    /// The disk fails, or its data is damaged.
+    pub fn open(disk: &dyn Disk, id: u64) -> Result<Self, StartError> {
         let records = disk.records()?;
 
         let Recovered { vote, purged, last, gap, .. } = ends(&*records, disk.metadata())?;
@@ -156,10 +114,34 @@ impl OfflineDataDir {
 
         let last = last.max(snapshot_end);
         let term = vote.map_or(0, |vote| vote.leader_id.term).max(last.map_or(0, |last| last.leader_id.term));
-        let last_index = last.map_or(0, |last| last.index);
         let missing_entry = missing.map(|missing| missing.index);
-        let offline = StoppedServer { id, members, last_index, missing_entry };
-        Ok(Self { records, offline, last, purge, missing, term })
+        let server = StoppedServer { id, members, log_end: LogEnd::of(last), missing_entry };
+        Ok(Self { records, server, last, purge, missing, term })
+    }
+
+    /// Makes this server the only member, durably and without a quorum. If the log has lost an entry, the server continues
+    /// without that entry. After a crash, this can be repeated.
+    ///
+    /// # Errors
+    /// The disk fails, or the server is not a member.
+    pub fn continue_alone(self) -> Result<(), StartError> {
+        let id = self.server.id;
+        let mut others = self.server.members.clone();
+        let own = others.remove(&id).ok_or_else(|| invalid(format!("server {id} is not a member of its cluster")))?;
+        let members = BTreeMap::from([(id, Server { read_replica: false, ..own })]);
+        let membership = Membership::new(vec![BTreeSet::from([id])], members).map_err(invalid)?;
+
+        let term = (self.term + 1).next_multiple_of(TERM_STEP);
+        let index = self.last.map_or(0, |last| last.index + 1);
+        let request_id = RequestId { origin: u64::MAX - term, sequence: 1 };
+        let retire = Envelope::new(request_id, 1, Timestamp::default(), Command::Retire(others.into_keys().collect()));
+        let retire = Request::new(retire).map_err(invalid)?;
+
+        let entries = [
+            Entry { log_id: LogId::new(LeaderId::new(term), index), payload: EntryPayload::Normal(retire) },
+            Entry { log_id: LogId::new(LeaderId::new(term), index + 1), payload: EntryPayload::Membership(membership) },
+        ];
+        self.append(&entries, term)
     }
 
     fn append(&self, entries: &[Entry], term: u64) -> Result<(), StartError> {
@@ -175,7 +157,7 @@ impl OfflineDataDir {
                 }
             }
 
-            batch.add(vote_record(&Vote::new(term, self.offline.id))?);
+            batch.add(vote_record(&Vote::new(term, self.server.id))?);
             for entry in entries {
                 batch.add(entry_record(entry)?);
             }
@@ -187,12 +169,16 @@ impl OfflineDataDir {
     }
 }
 
+fn invalid(why: impl std::fmt::Display) -> StartError {
+    StartError::Config(why.to_string())
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::log_store::replayed;
-    use crate::testing::{Cluster, Server as Running, kept, member};
+    use crate::testing::{Cluster, Server as Running, kept};
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_last_of_three_servers_continues_alone_with_all_data() {
@@ -201,7 +187,7 @@ mod tests {
         cluster.node(leader).write("before").await.unwrap();
         cluster.settle().await;
         let path = cluster.path(2);
-        assert!(matches!(recover(&path, BTreeMap::new()), Err(StartError::Locked(_))));
+        assert!(matches!(recover(&path), Err(StartError::Locked(_))));
         for id in 1..=3 {
             let node = cluster.node(id);
             cluster.kill(id);
@@ -209,9 +195,11 @@ mod tests {
         }
         let known = inspect(&path).unwrap();
         assert_eq!((known.id, known.members.len()), (2, 3));
-        let error = recover(&path, BTreeMap::from([(1, member(1))])).unwrap_err();
-        assert!(error.to_string().contains("must be among the voters"), "{error}");
-        recover(&path, BTreeMap::from([(2, member(2))])).unwrap();
+        // A crash may make the server repeat the step.
+        for term in [1_000_000, 2_000_000] {
+            recover(&path).unwrap();
+            assert_eq!(inspect(&path).unwrap().log_end.term, term);
+        }
 
         let server = Running::start(crate::Config { node_id: 2, ..kept(&path) }).await.unwrap();
         assert_eq!(server.store.current().retired().collect::<Vec<_>>(), [1, 3]);
@@ -222,41 +210,19 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn survivors_with_equal_logs_recover_to_equal_states() {
-        let mut cluster = Cluster::start(3).await;
-        let leader = cluster.leader().await;
-        cluster.node(leader).write("before").await.unwrap();
-        cluster.settle().await;
-        let survivors = [1, 2].map(|id| cluster.path(id));
-        // All servers are cut off before one shuts down: meanwhile the others would elect a leader and append its entry.
-        let nodes = [1, 2, 3].map(|id| cluster.node(id));
-        (1..=3).for_each(|id| cluster.kill(id));
-        for node in nodes {
-            node.raft.shutdown().await;
-        }
-        let members = BTreeMap::from([(1, member(1)), (2, member(2))]);
-        let [one, two] = survivors.map(|path| {
-            let last = recover(&path, members.clone()).unwrap().last_index;
-            let records = OfflineDataDir::open(&path).unwrap().records;
-            (last, replayed(&*records, last).unwrap().hash())
-        });
-        assert_eq!(one, two);
-    }
+    async fn an_inspection_creates_no_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Running::start(kept(dir.path())).await.unwrap();
+        let index = server.write("last").await;
+        server.raft.shutdown().await;
 
-    #[test]
-    fn survivors_with_different_logs_share_no_log_id() {
-        let mut used = BTreeMap::new();
-        let members = BTreeMap::from([(1, member(1))]);
-        let recovered = [1, 2].map(|id| recovery_term::first(120, &BTreeMap::from([(id, member(id))])));
-        for term in (120..136).chain(recovered) {
-            for index in 10..14 {
-                let last = LogId::new(LeaderId::new(term), index);
-                for id in (term..term + 4).flat_map(|current_term| log_ids(Some(last), current_term, &members)) {
-                    assert!(id > last);
-                    assert_eq!(*used.entry(id).or_insert(last), last);
-                }
-            }
-        }
+        let files = || {
+            let entries = std::fs::read_dir(dir.path().join("raft/log")).unwrap();
+            BTreeSet::from_iter(entries.map(|entry| entry.unwrap().file_name()))
+        };
+        let before = files();
+        assert_eq!(inspect(dir.path()).unwrap().log_end, LogEnd { term: 1, index });
+        assert_eq!(files(), before);
     }
 
     /// Servers of two versions apply the same log during an upgrade and compare their states. The test data holds the
@@ -271,7 +237,8 @@ mod tests {
             tar::Archive::new(flate2::read::GzDecoder::new(archive)).unpack(dir.path()).unwrap();
             let known = std::fs::read_to_string(release.join("state.txt")).unwrap();
             let (index, hash) = known.trim().split_once(' ').unwrap();
-            let state = replayed(&*OfflineDataDir::open(dir.path()).unwrap().records, index.parse().unwrap()).unwrap();
+            let state =
+                replayed(&*OfflineLog::in_directory(dir.path()).unwrap().records, index.parse().unwrap()).unwrap();
             let found: String = state.hash().iter().map(|byte| format!("{byte:02x}")).collect();
             assert_eq!(found, hash, "{}: see core/model/src/feature.rs", release.display());
         }
@@ -280,7 +247,7 @@ mod tests {
     #[test]
     fn an_unused_directory_is_refused_and_left_unchanged() {
         let dir = tempfile::tempdir().unwrap();
-        let error = recover(dir.path(), BTreeMap::from([(1, member(1))])).unwrap_err();
+        let error = recover(dir.path()).unwrap_err();
         assert!(error.to_string().contains("no weft server has used it"), "{error}");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }

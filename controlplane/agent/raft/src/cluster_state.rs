@@ -6,6 +6,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::core::Core;
+use crate::log_end::LogEnd;
 use crate::member::Server;
 use crate::membership::since_last_answer;
 use crate::space::DiskState;
@@ -53,8 +54,8 @@ pub struct ClusterState {
     pub changing: bool,
     pub last_log_term: u64,
     pub last_log_index: u64,
-    /// The index that the log had reached before it was cut at a gap, until it is repaired; otherwise 0.
-    pub former_log_end: u64,
+    /// The end that the log had reached before it was cut at a gap, until it is repaired; otherwise zero.
+    pub former_log_end: LogEnd,
 }
 
 /// The last contact of this server with a leader.
@@ -89,8 +90,7 @@ pub(crate) fn read(core: &Core) -> ClusterState {
             || members.log_id() != metrics.committed_membership_config.log_id(),
         last_log_term: last.map_or(0, |last| last.leader_id.term),
         last_log_index: last.map_or(0, |last| last.index),
-        // Where the log ended before it was cut at a lost entry; 0 unless that repair is in progress.
-        former_log_end: core.progress.former_log_end().map_or(0, |end| end.index),
+        former_log_end: LogEnd::of(core.progress.former_log_end()),
         status,
     }
 }
@@ -135,7 +135,9 @@ pub(crate) fn leader_contact(core: &Core) -> LeaderContact {
         (_, false) => core.last_contact.elapsed(),
     };
     let silence = core.reports.since_current().map_or(silence, |since| since.min(silence));
-    let known_leader = leader.is_some() && silence < longest;
+    // After a restart, the vote on the disk names a leader that may be long gone.
+    let was_heard = leads || core.last_contact.exists() || core.reports.since_current().is_some();
+    let known_leader = leader.is_some() && was_heard && silence < longest;
     let last_contact = if leads && known_leader { Duration::ZERO } else { silence };
     LeaderContact { leader, known_leader, last_contact }
 }

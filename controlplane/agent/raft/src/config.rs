@@ -35,6 +35,8 @@ pub struct Config {
     pub leader_timeout: Duration,
     /// How long a proposal may take in total before it fails with an unknown outcome.
     pub propose_timeout: Duration,
+    /// Whether this server waits for a recovery. It then starts no election, so that its log stays as it is.
+    pub awaits_recovery: bool,
 }
 
 impl Default for Config {
@@ -51,6 +53,7 @@ impl Default for Config {
             verify_every: Duration::from_secs(300),
             leader_timeout: Duration::from_secs(5),
             propose_timeout: Duration::from_secs(10),
+            awaits_recovery: false,
         }
     }
 }

@@ -47,7 +47,8 @@ pub enum StartError {
 }
 
 impl StartError {
-    pub(crate) fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
+    /// Converts the error of an operation on this file.
+    pub fn io(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| {
             if source.kind() == io::ErrorKind::PermissionDenied {
@@ -57,7 +58,7 @@ impl StartError {
         }
     }
 
-    pub(crate) fn damaged(path: &Path, why: impl Into<String>) -> Self {
+    pub fn damaged(path: &Path, why: impl Into<String>) -> Self {
         Self::Damaged { path: path.to_owned(), why: why.into() }
     }
 }

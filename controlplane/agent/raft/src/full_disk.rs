@@ -48,7 +48,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
 
         let state = space.state();
-        core.raft.runtime_config().elect(state != DiskState::Full);
+        core.raft.runtime_config().elect(state != DiskState::Full && !core.config.awaits_recovery);
         if state != previous {
             log_change(&core, previous, state);
         }

@@ -22,6 +22,11 @@ impl LastContact {
         self.last.fetch_max(u64::try_from(millis).unwrap_or(u64::MAX).max(1), Ordering::Relaxed);
     }
 
+    /// Whether a leader has sent a message since this server started.
+    pub(crate) fn exists(&self) -> bool {
+        self.last.load(Ordering::Relaxed) > 0
+    }
+
     /// The time since the leader's last message, or since the start of this server if there was none.
     pub(crate) fn elapsed(&self) -> Duration {
         self.start.elapsed().saturating_sub(Duration::from_millis(self.last.load(Ordering::Relaxed)))

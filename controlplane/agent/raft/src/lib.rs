@@ -29,6 +29,7 @@ mod leader_calls;
 mod leader_failover;
 mod leader_transfer;
 mod liveness;
+mod log_end;
 mod log_limit;
 mod log_store;
 mod member;
@@ -59,14 +60,16 @@ mod types;
 mod verify;
 mod wire;
 
-pub use cluster_recovery::{StoppedServer, inspect, recover};
+pub use blocking::blocking;
+pub use cluster_recovery::{OfflineLog, StoppedServer, inspect, recover};
 pub use cluster_state::{ClusterState, LeaderContact, Member};
 pub use config::Config;
 pub use data_dir::check_data_dir;
 pub use error::{LeaderError, ReadError, StartError};
+pub use log_end::LogEnd;
 pub use member::Server;
 pub use raft::Raft;
-pub use simulation::SimulatedAbort;
+pub use simulation::{SimulatedAbort, SimulationRng};
 #[cfg(any(test, feature = "testing"))]
 pub use simulation::{Simulation, simulate};
 pub use space::DiskState;

@@ -43,7 +43,7 @@ use crate::types::{Entry, LogId, Types, Vote};
 use cache::LogCache;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use codec::decode_entry;
-pub(crate) use db::Durability;
+pub(crate) use db::{Access, Db, Durability};
 #[cfg(test)]
 pub(crate) use offline::replayed;
 pub(crate) use offline::{ends, entry_record, log_membership, purged_record, skip_entry, vote_record};

@@ -111,7 +111,7 @@ impl Raft {
         let openraft_config = Arc::new(config.openraft()?);
         let progress = Arc::new(Progress::default());
         let dir_released = disk.released();
-        let opened = storage::open(disk, config.node_id, Arc::clone(&store), Arc::clone(&progress)).await?;
+        let opened = storage::open(disk, config.clone(), Arc::clone(&store), Arc::clone(&progress)).await?;
         let OpenedStorage { log, snapshots, machine, hashes } = opened;
 
         let peers = Peers::new(transport);
@@ -156,7 +156,7 @@ impl Raft {
         ];
 
         // The only voter needs no other server, so it applies its whole log before it serves reads and writes.
-        if is_only_voter {
+        if is_only_voter && !core.config.awaits_recovery {
             recover(&core).await?;
         }
 

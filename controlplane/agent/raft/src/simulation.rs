@@ -43,7 +43,7 @@ pub(crate) fn active() -> bool {
 
 /// Random numbers, from the simulation's seed if there is one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SimulationRng;
+pub struct SimulationRng;
 
 impl SimulationRng {
     fn generate<T>(seeded: impl Fn(&mut SmallRng) -> T, free: impl Fn() -> T) -> T {

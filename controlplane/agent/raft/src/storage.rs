@@ -9,6 +9,7 @@ use weft_model::mutant::{Mutant, active};
 use weft_state::Store;
 
 use crate::blocking::blocking;
+use crate::config::Config;
 use crate::data_dir::DataDir;
 use crate::disk::{Disk, Files, read_file};
 use crate::error::StartError;
@@ -39,12 +40,12 @@ pub(crate) fn disk(data_dir: Option<&Path>, node_id: u64) -> Result<Arc<dyn Disk
 /// Recovers the Raft log and the state from a server's disk.
 pub(crate) async fn open(
     disk: Arc<dyn Disk>,
-    id: u64,
+    config: Config,
     store: Arc<Store>,
     progress: Arc<Progress>,
 ) -> Result<OpenedStorage, StartError> {
     // In a simulation the log's writer is a task, which must be spawned on the runtime.
-    let opened = blocking(move || Ok(open_blocking(&*disk, id, store, progress))).await;
+    let opened = blocking(move || Ok(open_blocking(&*disk, &config, store, progress))).await;
     opened.map_err(|error| StartError::Raft(error.to_string()))?
 }
 
@@ -52,7 +53,7 @@ pub(crate) async fn open(
 /// starts the state machine from the snapshot.
 fn open_blocking(
     disk: &dyn Disk,
-    id: u64,
+    config: &Config,
     store: Arc<Store>,
     progress: Arc<Progress>,
 ) -> Result<OpenedStorage, StartError> {
@@ -73,7 +74,7 @@ fn open_blocking(
         return Err(StartError::damaged(&path, why));
     }
     if let Some((meta, _)) = &newest_snapshot {
-        log.repair(id, meta)?;
+        log.repair(config, meta)?;
     }
 
     let snapshots = Arc::new(snapshot_store);

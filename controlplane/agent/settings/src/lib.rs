@@ -154,7 +154,7 @@ impl Config {
 }
 
 /// How an agent joins a cluster, and its Raft settings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ClusterConfig {
     /// `bootstrap_expect`; 0: this server only joins an existing cluster.
     pub expect: u32,
@@ -179,7 +179,7 @@ pub struct ClusterConfig {
     pub autopilot: AutopilotConfig,
     /// Whether this server is a non-voter.
     pub read_replica: bool,
-    /// Whether to delete the data directory if the cluster refuses its contents, and join as a new server.
+    /// Whether to set the files aside if the cluster refuses the data directory, and join as a new server.
     pub rejoin_as_new: bool,
 }
 

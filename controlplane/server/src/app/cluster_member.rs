@@ -38,8 +38,7 @@ pub(super) struct ClusterMember {
     pub(super) cluster: LocalCluster,
     /// Accepts connections of client agents, and serves them once all services have started.
     pub(super) agents: Arc<AgentListener>,
-    /// The task that accepts connections of other agents, if the server has a port for them.
-    pub(super) peers: Option<AbortOnDropHandle<()>>,
+    pub(super) port: ServerPort,
     pub(super) health: Health,
     pub(super) timers: Arc<Timers>,
     pub(super) last_seen: LastSeen,
@@ -52,7 +51,6 @@ impl ClusterMember {
         config: &Config,
         addresses: &Addresses,
         server_listener: Option<TcpListener>,
-        stop_peers: &CancellationToken,
         tasks: &mut Tasks,
     ) -> anyhow::Result<Self> {
         // Read this server's identity from the data directory, or create one.
@@ -67,7 +65,7 @@ impl ClusterMember {
 
         // Prepare mutual TLS for the connections to and from other agents.
         let peer_identity = Arc::new(PeerIdentity::new(raft_id, config.node.datacenter.as_str()));
-        peer_identity.set_cluster(opened.identity.cluster.as_deref().unwrap_or_default());
+        peer_identity.set_cluster(&opened.identity.raft_cluster().unwrap_or_default());
         let tls_config = config.clone();
         let credentials = spawn_blocking(move || agent_tls::server_tls(&tls_config, raft_id, is_alone)).await??;
         let transport: Arc<dyn Transport> = Arc::new(GrpcTransport::new(credentials.tls(), Arc::clone(&peer_identity)));
@@ -76,6 +74,7 @@ impl ClusterMember {
         // only hellos until it gets Raft below.
         let bootstrap = Bootstrap::new(&opened.identity);
         let agents = Arc::new(AgentListener::default());
+        let stop_peers = CancellationToken::new();
         let peers = server_listener.map(|listener| {
             let inbound = Arc::clone(&bootstrap.inbound);
             let identity = Arc::clone(&peer_identity);
@@ -89,7 +88,8 @@ impl ClusterMember {
         let tls = credentials.to_datacenters(&store);
         tasks.spawn("agent certificate", credentials.keep_fresh());
         let outbound = bootstrap.outbound(Arc::clone(&transport));
-        let raft_config = raft_config(config, raft_id, addresses, is_alone);
+        let awaits_recovery = opened.identity.awaits_recovery();
+        let raft_config = weft_raft::Config { awaits_recovery, ..raft_config(config, raft_id, addresses, is_alone) };
         let raft = Arc::new(Raft::start(raft_config, Arc::clone(&store), proposals, outbound).await?);
 
         // Found or join a cluster in the background.
@@ -121,7 +121,31 @@ impl ClusterMember {
         let join_addresses = config.cluster.join_addresses.clone();
         let cluster =
             LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys, tls, join_addresses };
-        Ok(Self { cluster, agents, peers, health, timers, last_seen })
+        Ok(Self { cluster, agents, port: ServerPort { stop: stop_peers, task: peers }, health, timers, last_seen })
+    }
+
+    /// Releases the data directory and the port after a start that cannot continue.
+    pub(super) async fn abandon(self) {
+        self.cluster.raft.shutdown().await;
+        self.port.close().await;
+    }
+}
+
+/// The listener for other agents. It closes only after Raft has stopped.
+pub(super) struct ServerPort {
+    stop: CancellationToken,
+    /// `None` if the server has no such port.
+    task: Option<AbortOnDropHandle<()>>,
+}
+
+impl ServerPort {
+    /// Returns once the port is free.
+    pub(super) async fn close(self) {
+        self.stop.cancel();
+        if let Some(task) = self.task {
+            task.abort();
+            drop(task.await);
+        }
     }
 }
 

@@ -14,11 +14,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail};
+use anyhow::anyhow;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 use weft_host::Reload;
 use weft_model::catalog::Node;
 use weft_proxies::streams::Proxies;
@@ -36,7 +34,7 @@ use crate::log::{AuditWriter, Logging};
 use crate::self_registration::SelfRegistration;
 use crate::tasks::Tasks;
 use crate::{bootstrap_entries, grpc, preflight};
-use cluster_member::{ClusterMember, servers_port};
+use cluster_member::{ClusterMember, ServerPort, servers_port};
 use components::Components;
 
 /// The maximum time for ending all requests and xDS streams when a server shuts down.
@@ -59,10 +57,8 @@ enum Role {
 struct Server {
     cluster: LocalCluster,
     ads: Ads<Proxies>,
-    /// Stops the listener for other agents, only after Raft has stopped.
-    stop_peers: CancellationToken,
     _proxies: crate::proxy_runtime::ProxyRuntime,
-    _peers: Option<AbortOnDropHandle<()>>,
+    port: ServerPort,
 }
 
 impl Agent {
@@ -129,12 +125,14 @@ impl Agent {
     /// has refused the agent.
     pub(crate) async fn ended(&mut self) -> anyhow::Result<()> {
         let (refused, departure) = match &self.role {
-            Role::Server(server) => (Either::Left(server.cluster.formation.refused()), &server.cluster.departure),
-            Role::Client(client) => (Either::Right(client.refused()), client.departure()),
+            Role::Server(server) => {
+                (Either::Left(server.cluster.formation.stopped().map(anyhow::Error::from)), &server.cluster.departure)
+            }
+            Role::Client(client) => (Either::Right(client.refused().map(|why| anyhow!(why))), client.departure()),
         };
         tokio::select! {
             error = listeners::failed(&mut self.serving.listeners) => Err(error),
-            why = refused => Err(anyhow!(why)),
+            error = refused => Err(error),
             () = departure.finished() => Ok(()),
         }
     }
@@ -159,9 +157,13 @@ impl Server {
         let (server_listener, server_port) = servers_port(config)?;
         let addresses = listeners.addresses(SocketAddr::new(config.node.address, server_port).to_string())?;
 
-        let stop_peers = CancellationToken::new();
         let mut tasks = Tasks::default();
-        let member = ClusterMember::start(config, &addresses, server_listener, &stop_peers, &mut tasks).await?;
+        let member = ClusterMember::start(config, &addresses, server_listener, &mut tasks).await?;
+        if let Err(stop) = member.cluster.formation.decided().await {
+            member.abandon().await;
+            return Err(stop.into());
+        }
+
         let components = Components::new(config, &member, &addresses, &listeners, log)?;
         member.agents.open(components.for_agents(&member));
         tasks.start(tasks::before_registration(&components, &member));
@@ -170,7 +172,15 @@ impl Server {
         let registration = SelfRegistration { common: common.clone(), cluster: member.cluster.clone(), server_port };
         // A single server writes its registration, CA root, first tokens and bootstrap entries before it serves
         // requests. In a cluster, or if the disk is full, background tasks do that later.
-        let is_registered = is_alone(config) && try_first_writes(config, &registration).await?;
+        let written = if is_alone(config) { try_first_writes(config, &registration).await } else { Ok(false) };
+        let is_registered = match written {
+            Ok(is_registered) => is_registered,
+            Err(error) => {
+                common.stop.cancel();
+                member.abandon().await;
+                return Err(error);
+            }
+        };
         let registration = if is_registered { registration.keep().boxed() } else { registration.run().boxed() };
         tasks.start(tasks::after_registration(&common, &member, &host, registration, runner, reloader));
 
@@ -181,20 +191,26 @@ impl Server {
             grpc::serve_on(handle.clone(), listener, tls, (routes.clone(), backlog.clone()), stop.clone()).boxed()
         });
         let serving = common.serve(listeners, addresses, host, rest, grpc, tasks);
-        Ok((serving, Self { cluster: member.cluster, ads, stop_peers, _peers: member.peers, _proxies: runtime }))
+        Ok((serving, Self { cluster: member.cluster, ads, port: member.port, _proxies: runtime }))
     }
 
     /// Transfers the leadership, accepts no new connections, ends the streams, waits for running requests up to a
     /// deadline, then stops the background tasks, and Raft last.
     async fn shutdown(self, serving: Serving) {
-        self.cluster.announce_restart().await;
-        self.cluster.transfer_leadership().await;
+        if self.cluster.formation.status().stop.is_some() {
+            // This server has no cluster to tell, and its requests should not wait for a leader.
+            self.cluster.raft.shutdown().await;
+        } else {
+            self.cluster.announce_restart().await;
+            self.cluster.transfer_leadership().await;
+        }
+
         if !serving.shutdown(self.ads.close(), DRAIN_MAX).await {
             tracing::warn!("shutdown deadline reached: cancelling the remaining requests");
         }
         tracing::debug!("all listeners are closed");
         self.cluster.raft.shutdown().await;
-        self.stop_peers.cancel();
+        self.port.close().await;
         tracing::debug!("Raft has stopped");
     }
 }
@@ -219,7 +235,7 @@ async fn first_writes(config: &Config, registration: &SelfRegistration) -> anyho
     let store = &registration.common.store;
     tokio::select! {
         begun = registration.begin() => begun?,
-        why = registration.cluster.formation.refused() => bail!("{why}"),
+        why = registration.cluster.formation.stopped() => return Err(why.into()),
     }
     bootstrap_entries::write(store, &config.entries, config.default_policy, &config.ca_seal_keys).await?;
     Ok(())

@@ -12,6 +12,7 @@ pub(super) fn document(raft_id: u64, cluster: &ClusterState, formation: &Formati
     json!({
         "ID": raft_id,
         "Cluster": formation.cluster,
+        "Incarnation": formation.incarnation,
         "Settled": formation.settled,
         "Role": format!("{:?}", status.role),
         "Term": status.term,

@@ -75,7 +75,7 @@ fn check_data_dir(config: &Config, dir: &Path) -> anyhow::Result<()> {
         client_agent::inspect_data_dir(dir, datacenter)?;
     }
 
-    // A server that joins as a new one may delete its node ID.
+    // A server that joins as a new one may give up its node ID.
     if !config.cluster.rejoin_as_new {
         node::known_id(&config.node, Some(dir))?;
     }

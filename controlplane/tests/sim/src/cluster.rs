@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::disk::{Crash, DiskState};
 use crate::net::SimNet;
-use crate::panics::{self, CollectedPanic};
+use crate::panics;
 use crate::plan::{Plan, rng};
 use crate::report::Violation;
 use crate::server::{Server, member};
@@ -115,15 +115,8 @@ impl Cluster {
     /// Stops the servers that aborted after an injected disk fault. Every other abort or panic is a
     /// violation.
     pub(crate) fn handle_aborts(&self) {
-        for panic in panics::take() {
-            match panic {
-                // Injected disk faults have "simulated:" in their message. The other messages are
-                // consequences of them.
-                CollectedPanic::Aborted(why) if why.contains("simulated:") || why.contains("the log is closed") => {}
-                CollectedPanic::Aborted(why) if why.contains("the core task has panicked") => {}
-                CollectedPanic::Aborted(why) => self.violated("I20", format!("a server aborted: {why}")),
-                CollectedPanic::Unexpected(what) => self.violated("I20", format!("a panic: {what}")),
-            }
+        for what in panics::take_unexpected() {
+            self.violated("I20", what);
         }
         for (id, disk_state) in &self.disks {
             let (failed, writes_after_failure) = {

@@ -19,6 +19,7 @@ mod net;
 mod panics;
 mod partitions;
 mod plan;
+mod recovery;
 mod report;
 mod run;
 mod sampler;

@@ -257,6 +257,6 @@ async fn wait_until(max_wait: Duration, condition: impl Fn() -> bool) {
     }
 }
 
-fn both_ways(one: &[u64], other: &[u64]) -> BTreeSet<(u64, u64)> {
+pub(crate) fn both_ways(one: &[u64], other: &[u64]) -> BTreeSet<(u64, u64)> {
     one.iter().flat_map(|a| other.iter().flat_map(|b| [(*a, *b), (*b, *a)])).collect()
 }

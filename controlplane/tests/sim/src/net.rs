@@ -5,7 +5,7 @@
 //! too long breaks. Calls are single messages, which can overtake each other, get lost, and arrive twice.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
+use weft_raft::peer::PeerIdentity;
 use weft_raft::{Caller, FrameStream, Inbound, Method, PeerAddress, Transport, TransportError};
 
 /// The maximum number of frames of one simulated stream in transit.
@@ -51,6 +52,7 @@ pub(crate) struct SimNet {
 
 #[derive(Clone)]
 struct Attached {
+    raft_id: u64,
     inbound: Option<Arc<dyn Inbound>>,
     gone: CancellationToken,
 }
@@ -58,7 +60,9 @@ struct Attached {
 /// The simulated transport of one run of a server.
 struct SimTransport {
     net: Weak<SimNet>,
+    /// The number of the machine, which is also the end of its address.
     from: u64,
+    identity: Arc<PeerIdentity>,
     gone: CancellationToken,
 }
 
@@ -74,9 +78,14 @@ impl SimNet {
     }
 
     /// The transport for the next run of a server. Cancelling `gone` ends all requests from and to that run.
-    pub(crate) fn transport(self: &Arc<Self>, from: u64, gone: CancellationToken) -> Arc<dyn Transport> {
-        self.servers.lock().insert(from, Attached { inbound: None, gone: gone.clone() });
-        Arc::new(SimTransport { net: Arc::downgrade(self), from, gone })
+    pub(crate) fn transport(
+        self: &Arc<Self>,
+        from: u64,
+        identity: Arc<PeerIdentity>,
+        gone: CancellationToken,
+    ) -> Arc<dyn Transport> {
+        self.servers.lock().insert(from, Attached { raft_id: identity.id(), inbound: None, gone: gone.clone() });
+        Arc::new(SimTransport { net: Arc::downgrade(self), from, identity, gone })
     }
 
     /// Makes the server reachable on the simulated network.
@@ -116,9 +125,11 @@ impl SimNet {
         self.rng.lock().random_bool(chance)
     }
 
-    fn find(&self, id: u64) -> Result<(Arc<dyn Inbound>, CancellationToken), TransportError> {
+    /// The server that runs on the machine `id`. As on a real port, it must have the wanted Raft ID, unless that is 0.
+    fn find(&self, id: u64, raft_id: u64) -> Result<(Arc<dyn Inbound>, CancellationToken), TransportError> {
         let found = self.servers.lock().get(&id).cloned();
-        let reached = found.filter(|attached| !attached.gone.is_cancelled());
+        let reached =
+            found.filter(|attached| !attached.gone.is_cancelled() && [0, attached.raft_id].contains(&raft_id));
         let reached = reached.and_then(|attached| Some((attached.inbound?, attached.gone)));
         reached.ok_or_else(|| TransportError::Unreachable(format!("server {id} is down")))
     }
@@ -168,7 +179,8 @@ impl SimNet {
 
 impl SimTransport {
     fn caller(&self) -> Caller {
-        Caller { id: self.from, cluster: "simulated".to_owned(), address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)) }
+        let cluster = self.identity.cluster().to_string();
+        Caller { id: self.identity.id(), cluster, address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)) }
     }
 
     /// Ends a request that this server has sent when this server crashes.
@@ -200,10 +212,11 @@ impl Transport for SimTransport {
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let net = self.net.upgrade();
         let caller = self.caller();
+        let from = self.from;
         let exchange = async move {
             let net = net.ok_or_else(gone)?;
-            let from = caller.id;
-            let to = to.id;
+            let raft_id = to.id;
+            let to = machine_at(&to.address)?;
             net.deliver(from, to).await;
             if net.happens(|conditions| conditions.duplication) {
                 let net = Arc::clone(&net);
@@ -211,12 +224,12 @@ impl Transport for SimTransport {
                 let body = body.clone();
                 tokio::spawn(async move {
                     sleep(net.delay()).await;
-                    if let Ok((inbound, _)) = net.find(to) {
+                    if let Ok((inbound, _)) = net.find(to, raft_id) {
                         drop(inbound.call(caller, method, body).await);
                     }
                 });
             }
-            let (inbound, gone) = net.find(to)?;
+            let (inbound, gone) = net.find(to, raft_id)?;
             // The server continues the request when the caller gives up.
             let served = tokio::spawn(inbound.call(caller, method, body));
             let unknown = |why: &str| TransportError::Unknown(why.to_owned());
@@ -240,16 +253,17 @@ impl Transport for SimTransport {
     ) -> BoxFuture<'static, Result<FrameStream, TransportError>> {
         let net = self.net.upgrade();
         let caller = self.caller();
+        let from = self.from;
         let ours = self.gone.clone();
         let opening = async move {
             let net = net.ok_or_else(gone)?;
-            let from = caller.id;
-            let to = to.id;
+            let raft_id = to.id;
+            let to = machine_at(&to.address)?;
             for (one, other) in [(from, to), (to, from)] {
                 let passed = net.deliver_frame(one, other, Instant::now() + net.delay()).await;
                 passed.map_err(|_| TransportError::Unreachable("no connection in time".to_owned()))?;
             }
-            let (inbound, theirs) = net.find(to)?;
+            let (inbound, theirs) = net.find(to, raft_id)?;
             let frames = Arc::clone(&net).deliver_frames(from, to, frames);
             let frames = frames.take_until(theirs.clone().cancelled_owned()).take_until(ours.clone().cancelled_owned());
             if method == Method::Snapshot {
@@ -262,6 +276,11 @@ impl Transport for SimTransport {
         };
         self.bound(opening)
     }
+}
+
+fn machine_at(address: &str) -> Result<u64, TransportError> {
+    let parsed = address.parse::<SocketAddrV4>().map_err(|error| TransportError::Unreachable(error.to_string()))?;
+    Ok(parsed.ip().octets()[3].into())
 }
 
 fn gone() -> TransportError {

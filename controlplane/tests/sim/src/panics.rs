@@ -11,7 +11,7 @@ thread_local! {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum CollectedPanic {
+enum CollectedPanic {
     /// A simulated server aborted, for this reason.
     Aborted(String),
     /// An unexpected panic.
@@ -40,9 +40,18 @@ pub(crate) fn collect() {
     PANICS.set(Some(Vec::new()));
 }
 
-/// The panics on this thread since the last call.
-pub(crate) fn take() -> Vec<CollectedPanic> {
-    PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default())
+/// The aborts and panics on this thread since the last call that no injected fault explains.
+pub(crate) fn take_unexpected() -> Vec<String> {
+    // Injected disk faults have "simulated:" in their message. The other messages are consequences of them.
+    const EXPECTED: [&str; 3] = ["simulated:", "the log is closed", "the core task has panicked"];
+
+    let panics = PANICS.with_borrow_mut(|panics| panics.as_mut().map(std::mem::take).unwrap_or_default());
+    let unexpected = panics.into_iter().filter_map(|panic| match panic {
+        CollectedPanic::Aborted(why) if EXPECTED.iter().any(|text| why.contains(text)) => None,
+        CollectedPanic::Aborted(why) => Some(format!("a server aborted: {why}")),
+        CollectedPanic::Unexpected(what) => Some(format!("a panic: {what}")),
+    });
+    unexpected.collect()
 }
 
 /// Stops collecting panics, so that they are printed again.

@@ -29,6 +29,8 @@ pub enum Scenario {
     Installing,
     /// Partial partitions and hanging disks that leave a connected majority
     Partitions,
+    /// The loss of a majority, and its recovery by an operator who makes mistakes
+    Recovery,
 }
 
 impl Scenario {
@@ -59,6 +61,7 @@ pub fn run(scenario: Scenario, seed: u64) -> Report {
             Scenario::Faults => runtime.block_on(simulate(Plan::of(seed))),
             Scenario::Installing => runtime.block_on(simulate(Plan::installing(seed))),
             Scenario::Partitions => runtime.block_on(partitions::simulate(Plan::partitioned(seed))),
+            Scenario::Recovery => runtime.block_on(crate::recovery::simulate(seed)),
         },
         Err(error) => Report { violations: vec![crate::Violation::new("I20", error.to_string())], ..Report::default() },
     };

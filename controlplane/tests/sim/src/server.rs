@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
+use weft_raft::peer::PeerIdentity;
 use weft_raft::{Config, Raft, Server as Member, StartError};
 use weft_state::{State, Store};
 
@@ -29,24 +30,28 @@ impl Server {
         net: &Arc<SimNet>,
         disk_state: &Arc<Mutex<DiskState>>,
     ) -> Result<Arc<Self>, StartError> {
-        let config = Config {
-            node_id: id,
-            address: member(id).address,
-            snapshot_after: plan.snapshot_after,
-            log_kept: plan.log_kept,
-            verify_every: Duration::from_secs(1),
-            leader_timeout: Duration::from_secs(2),
-            propose_timeout: Duration::from_secs(6),
-            ..Config::default()
-        };
+        let config = config(id, plan);
         let gone = CancellationToken::new();
-        let transport = net.transport(id, gone.clone());
+        let transport = net.transport(id, Arc::new(PeerIdentity::new(id, "dc1")), gone.clone());
         let (store, proposals) = Store::new(State::default());
         let disk = SimDisk::boot(disk_state);
         let boot = disk.number();
         let raft = Raft::start_on(disk, config, Arc::clone(&store), proposals, transport).await?;
         net.attach(id, raft.inbound());
         Ok(Arc::new(Self { id, boot, raft, store, gone }))
+    }
+}
+
+pub(crate) fn config(id: u64, plan: &Plan) -> Config {
+    Config {
+        node_id: id,
+        address: member(id).address,
+        snapshot_after: plan.snapshot_after,
+        log_kept: plan.log_kept,
+        verify_every: Duration::from_secs(1),
+        leader_timeout: Duration::from_secs(2),
+        propose_timeout: Duration::from_secs(6),
+        ..Config::default()
     }
 }
 

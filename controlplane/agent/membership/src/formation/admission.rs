@@ -1,6 +1,7 @@
 //! Checks whether to accept another server, by its hello message and by what this server has recorded of it. Pure.
 
 use weft_model::NodeName;
+use weft_model::feature::INCARNATIONS;
 use weft_raft::Server;
 
 use super::hello::{Hello, PROTOCOL, Refused};
@@ -56,8 +57,9 @@ pub(super) fn clock(theirs: &Hello, ours: &Hello) -> Result<(), Refused> {
 
 /// Refuses a server that does not support the cluster's feature level: it would drop stored fields or fail at an
 /// unknown command.
-pub(super) fn level(theirs: &Hello, view: &RaftView) -> Result<(), Refused> {
-    if theirs.level >= view.level { Ok(()) } else { Err(refusal::level(&theirs.version, theirs.level, view.level)) }
+pub(super) fn level(theirs: &Hello, ours: &Hello, view: &RaftView) -> Result<(), Refused> {
+    let needed = if ours.incarnation.is_some() { view.level.max(INCARNATIONS) } else { view.level };
+    if theirs.level >= needed { Ok(()) } else { Err(refusal::level(&theirs.version, theirs.level, needed)) }
 }
 
 /// Refuses a restarted server whose data directory is an older copy, which the `count` in its hello or its last log

@@ -1,32 +1,20 @@
-//! Opens the data directory at start: checks its owner, locks it and increments the counter that reveals older copies
-//! of it.
+//! A server's data directory: checks its owner, locks it, and stores the server's identity.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use weft_base::secret_file::{self, Durability};
+use weft_raft::StartError;
 
-use super::data_dir_check;
-use super::identity::{Identity, IdentityFile, lacks_space};
+use super::identity::Identity;
+use super::storage::{Opened, Rejoin, SetAside, Storage, check_not_refused};
+use super::{data_dir_check, set_aside};
 
-/// The locked data directory and this server's identity.
-pub struct Opened {
-    pub identity: Identity,
-    /// The identity on the disk. On a full disk it lacks the count of this start.
-    pub(super) saved: Identity,
-    pub(super) identity_file: IdentityFile,
-    _lock: Option<File>,
-}
-
-/// How to treat a data directory that the cluster has refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rejoin {
-    /// Fail to start, and keep the refused data directory.
-    No,
-    /// Empty the refused data directory, and join as a new server.
-    AsNew,
-}
+pub(super) const IDENTITY_FILE: &str = "server.json";
+pub(super) const LOCK_FILE: &str = "server.lock";
 
 /// Checks that a server can use this data directory, without changing or locking it. A new directory may contain the
 /// entries for which `is_configured` holds. Blocks.
@@ -40,10 +28,9 @@ pub fn inspect(
     is_configured: &dyn Fn(&Path) -> bool,
 ) -> anyhow::Result<()> {
     data_dir_check::check(dir, is_configured)?;
-    match IdentityFile::new(Some(dir)).load()? {
-        Some(identity) => check(&identity, dir, datacenter, rejoin),
-        None => Ok(()),
-    }
+    let Some(identity) = DataDir::new(dir).load()? else { return Ok(()) };
+    check_datacenter(&identity, dir, datacenter)?;
+    check_not_refused(&identity, rejoin)
 }
 
 /// Opens a data directory that [`inspect`] has accepted. Without one, each start creates a new server. Blocks.
@@ -51,28 +38,19 @@ pub fn inspect(
 /// # Errors
 /// The directory is in use, not accessible, belongs to another datacenter, or the cluster has refused it.
 pub fn open(data_dir: Option<&Path>, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Opened> {
-    let identity_file = IdentityFile::new(data_dir);
-    let lock = data_dir.map(|dir| data_dir_check::lock(dir, "server.lock")).transpose()?;
+    let Some(dir) = data_dir else { return Opened::new(Arc::new(DataDir(None)), datacenter, rejoin) };
+    let lock = data_dir_check::lock(dir, LOCK_FILE)?;
+    let storage = DataDir::new(dir);
 
-    let loaded = identity_file.load()?;
-    let mut identity = match (loaded.clone(), data_dir) {
-        (Some(identity), Some(dir)) => resume(identity, dir, datacenter, rejoin)?,
-        (Some(identity), None) => identity,
-        (None, dir) => Identity::new(dir.and_then(former_id).unwrap_or_else(draw), datacenter),
-    };
-    identity.count += 1;
-
-    // A full disk does not prevent the start if the file already has this Raft ID.
-    let on_disk = loaded.filter(|loaded| loaded.raft_id == identity.raft_id);
-    let saved = match (identity_file.save(&identity), on_disk) {
-        (Ok(()), _) => identity.clone(),
-        (Err(error), Some(loaded)) if lacks_space(&error) => loaded,
-        (Err(error), _) => return Err(error),
-    };
-    Ok(Opened { identity, saved, identity_file, _lock: lock })
+    if let Some(identity) = storage.load()? {
+        check_datacenter(&identity, dir, datacenter)?;
+    } else if let Some(raft_id) = former_id(dir) {
+        storage.save(&Identity::new(raft_id, datacenter))?;
+    }
+    Ok(Opened { _lock: Some(lock), ..Opened::new(Arc::new(storage), datacenter, rejoin)? })
 }
 
-fn check(identity: &Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<()> {
+fn check_datacenter(identity: &Identity, dir: &Path, datacenter: &str) -> anyhow::Result<()> {
     if identity.datacenter != datacenter {
         bail!(
             "data directory {} belongs to datacenter {:?}, not {datacenter:?}, and a server cannot change its \
@@ -80,48 +58,6 @@ fn check(identity: &Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> a
             dir.display(),
             identity.datacenter
         );
-    }
-    if let Some(why) = &identity.refused
-        && !identity.left
-        && rejoin == Rejoin::No
-    {
-        bail!("{why}");
-    }
-    Ok(())
-}
-
-/// The identity with which the server continues: the saved one, or a new one in an emptied directory.
-fn resume(identity: Identity, dir: &Path, datacenter: &str, rejoin: Rejoin) -> anyhow::Result<Identity> {
-    check(&identity, dir, datacenter, rejoin)?;
-    if identity.left {
-        tracing::info!("this server has left its cluster: starting as a new server");
-        empty(dir, &["raft", "snapshots"])?;
-        return Ok(Identity::new(draw(), datacenter));
-    }
-    match (&identity.refused, rejoin) {
-        (Some(why), Rejoin::AsNew) => {
-            tracing::warn!(%why, "emptying the data directory to join as a new server");
-            empty(dir, &["raft", "snapshots", "leaves", "node-id", "definitions.json"])?;
-            Ok(Identity::new(draw(), datacenter))
-        }
-        (None, Rejoin::AsNew) => {
-            tracing::warn!("--rejoin-as-new has no effect: no cluster has refused this data directory");
-            Ok(identity)
-        }
-        (_, Rejoin::No) => Ok(identity),
-    }
-}
-
-fn empty(dir: &Path, names: &[&str]) -> anyhow::Result<()> {
-    for name in names {
-        let path = dir.join(name);
-        let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-        match removed {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(error).with_context(|| path.display().to_string());
-            }
-            Ok(()) | Err(_) => {}
-        }
     }
     Ok(())
 }
@@ -132,9 +68,46 @@ fn former_id(dir: &Path) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix("node = ")?.trim().parse().ok())
 }
 
-/// A random Raft ID: below 2^63, never 0.
-fn draw() -> u64 {
-    (rand::random::<u64>() >> 1).max(1)
+/// The path of the data directory. Without one, nothing is saved.
+pub(super) struct DataDir(Option<PathBuf>);
+
+impl DataDir {
+    pub(super) fn new(dir: &Path) -> Self {
+        Self(Some(dir.to_owned()))
+    }
+}
+
+impl Storage for DataDir {
+    fn load(&self) -> anyhow::Result<Option<Identity>> {
+        let Some(dir) = &self.0 else { return Ok(None) };
+        let path = dir.join(IDENTITY_FILE);
+        let bytes = match fs::read(&path) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(StartError::io(&path)(error).into()),
+        };
+
+        let identity = weft_codec::json::from_slice(&bytes);
+        Ok(Some(identity.map_err(|error| StartError::damaged(&path, error.to_string()))?))
+    }
+
+    fn save(&self, identity: &Identity) -> anyhow::Result<()> {
+        let Some(dir) = &self.0 else { return Ok(()) };
+        let path = dir.join(IDENTITY_FILE);
+        let bytes = weft_codec::json::indented(&weft_codec::json::to_vec(identity)?, 2);
+        secret_file::replace(&path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
+    }
+
+    fn continue_alone(&self) -> anyhow::Result<()> {
+        let Some(dir) = &self.0 else { return Ok(()) };
+        weft_raft::recover(dir).context("cannot recover the cluster")
+    }
+
+    fn set_aside(&self, identity: &Identity, reason: SetAside) -> anyhow::Result<()> {
+        let Some(dir) = &self.0 else { return Ok(()) };
+        let moved = set_aside::run(dir, identity, reason);
+        moved.with_context(|| format!("cannot move this server's files to {}", dir.join(set_aside::FOLDER).display()))
+    }
 }
 
 #[cfg(test)]
@@ -165,15 +138,35 @@ mod tests {
     }
 
     #[test]
-    fn only_a_refused_directory_is_emptied() {
+    fn only_a_refused_directory_is_set_aside() {
         let dir = tempfile::tempdir().unwrap();
-        let Opened { identity, identity_file, _lock, .. } = open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap();
+        let Opened { identity, storage, _lock, .. } = open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap();
         fs::create_dir_all(dir.path().join("raft")).unwrap();
         drop(_lock);
         assert_eq!(open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap().identity.raft_id, identity.raft_id);
-        identity_file.save(&Identity { refused: Some("an older copy".to_owned()), ..identity.clone() }).unwrap();
+        storage.save(&Identity { refused: Some("an older copy".to_owned()), ..identity.clone() }).unwrap();
         assert_eq!(said(open(Some(dir.path()), "dc1", Rejoin::No)), "an older copy");
         let anew = open(Some(dir.path()), "dc1", Rejoin::AsNew).unwrap().identity;
         assert!(anew.raft_id != identity.raft_id && !dir.path().join("raft").exists());
+
+        let kept = dir.path().join("set-aside/1");
+        assert!(kept.join("raft").exists());
+        assert!(said(open(Some(&kept), "dc1", Rejoin::No)).contains("were set aside"));
+    }
+
+    #[test]
+    fn an_interrupted_move_is_completed_and_replaces_no_earlier_one() {
+        let dir = tempfile::tempdir().unwrap();
+        for folder in ["set-aside/1/raft", "set-aside/incomplete/raft", "snapshots"] {
+            fs::create_dir_all(dir.path().join(folder)).unwrap();
+        }
+
+        for _ in 0..2 {
+            DataDir::new(dir.path()).set_aside(&Identity::new(7, "dc1"), SetAside::Recovered).unwrap();
+        }
+        for kept in ["1/raft", "2/raft", "2/snapshots", "2/server.json"] {
+            assert!(dir.path().join("set-aside").join(kept).exists(), "{kept}");
+        }
+        assert_eq!(fs::read_dir(dir.path().join("set-aside")).unwrap().count(), 2);
     }
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 
 /// The files and folders that a server creates in its data directory.
-const SERVER_FILES: [&str; 9] = [
+const SERVER_FILES: [&str; 10] = [
     "server.json",
     "server.json.tmp",
     "server.tmp",
@@ -18,6 +18,7 @@ const SERVER_FILES: [&str; 9] = [
     "leaves",
     "node-id",
     "definitions.json",
+    super::set_aside::FOLDER,
 ];
 
 /// The file that only a client agent's data directory has.

@@ -6,19 +6,21 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout_at};
 use weft_raft::peer::PeerIdentity;
-use weft_raft::{Method, PeerAddress, Raft, Server, Transport, TransportError};
+use weft_raft::{LogEnd, Method, PeerAddress, Raft, Server, SimulationRng, Transport, TransportError};
 
-use super::JOIN;
 use super::feature_level::{self, Builds};
 use super::fence::Participation;
 use super::hello::{Answer, Asked, Hello, JoinProgress, Question, Verdict};
-use super::identity::{Identity, IdentityFile, lacks_space};
+use super::identity::Identity;
 use super::machine::{Action, Machine, Now, RaftMember, RaftView};
 use super::retry_join::Schedule;
+use super::storage::{Storage, lacks_space};
+use super::{JOIN, incarnation};
 
 /// How often the state machine of cluster formation is polled.
 const TICK: Duration = Duration::from_millis(100);
@@ -59,20 +61,33 @@ pub enum JoinError {
     ShuttingDown,
 }
 
+/// Why a server cannot continue.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Stop {
+    #[error("{0}")]
+    Refused(String),
+    /// A recovery changes the log, which needs a new start of Raft and of everything that has read its state.
+    #[error("this server must start again to complete a recovery")]
+    Restart,
+}
+
 /// The state of cluster formation, as other tasks see it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FormationStatus {
     pub settled: bool,
     pub cluster: Option<String>,
-    /// Why this server must stop.
-    pub stop: Option<String>,
+    /// The ID of the cluster's incarnation; empty if it was never recovered.
+    pub incarnation: String,
+    pub stop: Option<Stop>,
+    /// Whether this server is about to learn the outcome of a recovery.
+    pub(crate) is_deciding: bool,
     pub(crate) builds: Builds,
 }
 
 pub(super) struct Driver {
     pub(super) machine: Machine,
     pub(super) saved: Identity,
-    pub(super) identity_file: IdentityFile,
+    pub(super) storage: Arc<dyn Storage>,
     pub(super) raft: Arc<Raft>,
     pub(super) transport: Arc<dyn Transport>,
     /// The Raft ID, datacenter and cluster that this server sends with every request to other servers.
@@ -108,7 +123,7 @@ impl Driver {
                 None => self.tick().await,
             };
             if let Err(error) = stepped {
-                self.stop(format!("{error:#}"));
+                self.stop(Stop::Refused(format!("{error:#}")));
             }
             self.publish_status();
         }
@@ -119,7 +134,7 @@ impl Driver {
         let now = self.now();
         let actions = self.machine.poll(now);
         self.perform(actions).await?;
-        let share = rand::random();
+        let share = SimulationRng.random();
         let due = self.schedule.due(self.machine.targets(), now.monotonic, self.machine.is_settled(), share);
         for address in due {
             self.ask(address, Question::Greet, None);
@@ -202,7 +217,11 @@ impl Driver {
                 }
                 Action::SetAddress { id, address } => self.raft.set_address(id, address),
                 Action::UpdateServer { id, server } => self.update_server(id, server),
-                Action::Stop(why) => self.stop(why),
+                Action::Stop(why) => self.stop(Stop::Refused(why)),
+                Action::Restart(why) => {
+                    tracing::warn!("{why}");
+                    self.stop(Stop::Restart);
+                }
                 Action::Warn(text) => self.warn(text),
             }
         }
@@ -239,9 +258,9 @@ impl Driver {
     /// Saves the identity if it has changed. Returns false if the disk has no space for it.
     async fn try_save(&mut self) -> anyhow::Result<bool> {
         if self.saved != self.machine.identity {
-            let identity_file = self.identity_file.clone();
+            let storage = Arc::clone(&self.storage);
             let identity = self.machine.identity.clone();
-            match weft_tasks::spawn_blocking(move || identity_file.save(&identity).map(|()| identity)).await? {
+            match weft_raft::blocking(move || Ok(storage.save(&identity).map(|()| identity))).await? {
                 Ok(identity) => self.saved = identity,
                 Err(error) if lacks_space(&error) => self.raft.report_full_disk(),
                 Err(error) => return Err(error),
@@ -251,7 +270,7 @@ impl Driver {
         // The participation in Raft follows only what is on disk.
         let is_saved = self.saved == self.machine.identity;
         let open = if is_saved { self.machine.is_open() } else { self.participation.borrow().open };
-        let participation = Participation { open, cluster: self.saved.cluster_or_pledge().map(str::to_owned) };
+        let participation = Participation { open, cluster: self.saved.raft_cluster() };
         self.peer_identity.set_cluster(participation.cluster.as_deref().unwrap_or_default());
         self.participation.send_if_modified(|shown| std::mem::replace(shown, participation) != *shown);
         Ok(is_saved)
@@ -298,16 +317,18 @@ impl Driver {
         while self.asking.try_join_next().is_some() {}
     }
 
-    fn stop(&self, why: String) {
+    fn stop(&self, why: Stop) {
         self.status.send_modify(|status| status.stop = Some(why));
     }
 
-    fn publish_status(&self) {
+    pub(super) fn publish_status(&self) {
         let now = self.now();
         let own = self.machine.hello(now);
         let status = FormationStatus {
             settled: self.machine.is_settled(),
             cluster: self.saved.cluster.clone(),
+            incarnation: incarnation::id(self.saved.incarnation.as_ref()).to_owned(),
+            is_deciding: self.machine.is_deciding(),
             stop: self.status.borrow().stop.clone(),
             builds: self.machine.present(now.monotonic).chain([&own]).map(feature_level::of).collect(),
         };
@@ -324,7 +345,7 @@ impl Driver {
     }
 
     fn now(&self) -> Now {
-        Now { monotonic: self.started.elapsed(), wall: weft_host::now(), random: rand::random() }
+        Now { monotonic: self.started.elapsed(), wall: weft_host::now(), random: SimulationRng.random() }
     }
 }
 
@@ -351,6 +372,7 @@ async fn join_through_leader(raft: &Raft, hello: &Hello, mut answer: Answer) -> 
 
 pub(super) fn view(raft: &Raft) -> RaftView {
     let state = raft.cluster_state();
+    let has_leader = raft.contact().known_leader;
     let place = |member: weft_raft::Member| {
         let server = Server { address: member.recorded_address, ..member.server };
         (member.id, RaftMember { server, voter: member.voter, matched: member.matched })
@@ -358,10 +380,12 @@ pub(super) fn view(raft: &Raft) -> RaftView {
     RaftView {
         // Without members, Raft may have stored a vote, but belongs to no cluster yet.
         initialized: !state.members.is_empty(),
-        last_log: state.last_log_index.max(state.former_log_end),
+        last_log: state.last_log_index.max(state.former_log_end.index),
+        log_end: LogEnd { term: state.last_log_term, index: state.last_log_index }.max(state.former_log_end),
+        has_leader,
         retired: raft.retired(),
         level: raft.level(),
-        leads: raft.leads() && raft.contact().known_leader,
+        leads: raft.leads() && has_leader,
         changing: state.changing,
         members: state.members.into_iter().map(place).collect(),
     }

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use weft_model::Timestamp;
-use weft_raft::Server;
+use weft_model::{Timestamp, is_default};
+use weft_raft::{LogEnd, Server};
 
-use super::identity::Pledge;
+use super::identity::{Pledge, Recovery};
+use super::incarnation::Incarnation;
 
 /// The version of the messages with which servers form a cluster.
 pub(super) const PROTOCOL: u32 = 1;
@@ -43,6 +44,32 @@ pub(crate) struct Hello {
     pub(super) settled: bool,
     /// The index of the server's last log entry.
     pub(super) last_log: u64,
+    /// Servers before 0.5.0 send neither this field nor the following ones.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) log_end: Option<LogEnd>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) incarnation: Option<Incarnation>,
+    /// The recovery for which the server offers its log.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) candidacy: Option<Recovery>,
+    /// The ID of another server's recovery that this one supports.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) supports: Option<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) leadership: Leadership,
+    /// The number of voters in the server's Raft configuration.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) voters: usize,
+}
+
+/// Whether a server has a leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Leadership {
+    #[default]
+    None,
+    New,
+    /// The server has had a leader for some seconds, without interruption.
+    Stable,
 }
 
 impl Hello {

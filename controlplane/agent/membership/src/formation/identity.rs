@@ -1,12 +1,11 @@
 //! A server's durable identity: `server.json` in the data directory, replaced atomically and synced.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::Context;
 use serde::{Deserialize, Serialize};
-use weft_base::secret_file::Durability;
-use weft_raft::Server;
+use weft_raft::{LogEnd, Server};
+
+use super::incarnation::Incarnation;
 
 /// The state of cluster formation that a server keeps on disk.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -32,6 +31,48 @@ pub struct Identity {
     pub refused: Option<String>,
     /// The last known [`Identity::count`] of each peer.
     pub peers: BTreeMap<u64, Count>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) incarnation: Option<Incarnation>,
+    /// The addresses of the servers before the last recovery, at which other survivors may return.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) former_addresses: BTreeSet<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) recovery: Option<Recovery>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) support: Option<Support>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) transition: Option<Transition>,
+}
+
+/// An operator's request to recover the cluster from this server's log.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Recovery {
+    /// The ID of the incarnation that the recovery would begin.
+    pub(crate) id: String,
+    /// The servers that the operator wants to keep, including this one.
+    pub(crate) peers: BTreeMap<u64, Server>,
+    /// A better survivor, and the end of its log. This is final, because an operator has to stop that server in order
+    /// to recover it.
+    pub(crate) yielded_to: Option<(Server, LogEnd)>,
+}
+
+/// A promise to follow the recovery of one server and no other.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Support {
+    /// See [`Recovery::id`].
+    pub(crate) recovery: String,
+    pub(crate) candidate: Server,
+    /// The candidate's [`Identity::count`] at the time of the promise.
+    pub(crate) count: u64,
+}
+
+/// A change of the log that the next start makes before it opens Raft. A refused server waits for `--rejoin-as-new`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Transition {
+    /// Become the only voter of this incarnation.
+    Found(Incarnation),
+    /// Set the log aside, and join this incarnation as a new server.
+    Follow(Option<Incarnation>),
 }
 
 /// The [`Identity::count`] in a server's hello, and the nonce of the start in which the server sent it.
@@ -61,47 +102,23 @@ impl Identity {
     pub(crate) fn cluster_or_pledge(&self) -> Option<&str> {
         self.cluster.as_deref().or_else(|| self.pledge.as_ref().map(|pledge| pledge.cluster.as_str()))
     }
-}
 
-/// Whether a write has failed because the disk is full.
-pub(super) fn lacks_space(error: &anyhow::Error) -> bool {
-    error.downcast_ref().is_some_and(weft_raft::disk::is_no_space)
-}
-
-/// The file with this server's identity. Without a data directory, nothing is saved.
-#[derive(Clone, Debug)]
-pub(crate) struct IdentityFile {
-    path: Option<PathBuf>,
-}
-
-impl IdentityFile {
-    pub(crate) fn new(data_dir: Option<&Path>) -> Self {
-        Self { path: data_dir.map(|dir| dir.join("server.json")) }
-    }
-
-    /// Loads the saved identity. Blocks.
-    pub(crate) fn load(&self) -> anyhow::Result<Option<Identity>> {
-        let Some(path) = &self.path else { return Ok(None) };
-        match std::fs::read(path) {
-            Ok(bytes) => {
-                let identity = weft_codec::json::from_slice(&bytes);
-                identity.map(Some).with_context(|| {
-                    format!(
-                        "{} is damaged: restore the whole data directory from a backup, or empty it to join as a new \
-                         server",
-                        path.display()
-                    )
-                })
-            }
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(error).with_context(|| path.display().to_string()),
+    /// The name of the cluster in Raft's messages. It includes the incarnation, so that no other one can take part.
+    pub fn raft_cluster(&self) -> Option<String> {
+        let cluster = self.cluster_or_pledge()?;
+        match &self.incarnation {
+            Some(incarnation) => Some(format!("{cluster}/{}", incarnation.id)),
+            None => Some(cluster.to_owned()),
         }
     }
 
-    /// Saves the identity and syncs it to disk. Blocks.
-    pub(crate) fn save(&self, identity: &Identity) -> anyhow::Result<()> {
-        let Some(path) = &self.path else { return Ok(()) };
-        let bytes = weft_codec::json::indented(&weft_codec::json::to_vec(identity)?, 2);
-        weft_base::secret_file::replace(path, &bytes, Durability::Synced).with_context(|| path.display().to_string())
+    /// Whether a recovery keeps this server out of Raft until it restarts.
+    pub fn awaits_recovery(&self) -> bool {
+        self.recovery.is_some() || self.transition.is_some()
+    }
+
+    /// The recovery for which this server still offers its log.
+    pub(crate) fn candidacy(&self) -> Option<&Recovery> {
+        self.recovery.as_ref().filter(|recovery| recovery.yielded_to.is_none())
     }
 }

@@ -15,22 +15,27 @@
 
 mod bootstrap;
 mod peer_check;
+mod recovery;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use weft_model::Timestamp;
-use weft_raft::{Server, TransportError};
+use weft_raft::{LogEnd, Server, TransportError};
 
 use super::admission;
-use super::hello::{Answer, Asked, Hello, JoinProgress, PROTOCOL, Question, Verdict};
+use super::hello::{Answer, Asked, Hello, JoinProgress, Leadership, PROTOCOL, Question, Verdict};
 use super::identity::{Count, Identity};
+use recovery::LeaderHistory;
 
 /// A server that was in contact within this time counts as present when a cluster forms.
 const PRESENT: Duration = Duration::from_secs(6);
 /// How often a running server increments [`Identity::count`]. A copy of the data directory that is older than this is
 /// detected.
 const COUNT_EVERY: Duration = Duration::from_secs(60);
+
+/// A server that could found a cluster by itself first looks for one at its known addresses, for this long.
+const LOOK_AROUND: Duration = Duration::from_millis(1500);
 
 /// How long a silent server is still contacted at an address that neither Raft nor `retry_join` has.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(72 * 3600);
@@ -47,6 +52,8 @@ pub(crate) struct LocalServer {
     pub(crate) expect: u32,
     /// The configured addresses of other servers.
     pub(crate) retry_join: BTreeSet<String>,
+    /// Whether the operator has allowed this start to give up its log, with `--rejoin-as-new`.
+    pub(crate) rejoins_as_new: bool,
 }
 
 /// The state of Raft.
@@ -54,6 +61,9 @@ pub(crate) struct LocalServer {
 pub(crate) struct RaftView {
     pub(crate) initialized: bool,
     pub(crate) last_log: u64,
+    pub(crate) log_end: LogEnd,
+    /// Whether this server has recently been in contact with a leader, or as the leader with a quorum.
+    pub(crate) has_leader: bool,
     /// Whether this server leads, and a quorum has recently confirmed it.
     pub(crate) leads: bool,
     pub(crate) changing: bool,
@@ -103,6 +113,8 @@ pub(super) enum Action {
     },
     /// Stop this server, for this reason.
     Stop(String),
+    /// Start this server again, so that it makes its [`Identity::transition`].
+    Restart(String),
     Warn(String),
 }
 
@@ -139,6 +151,12 @@ pub(crate) struct Machine {
     rest_until: Duration,
     /// Whether this server is leaving the cluster: its removal is then expected.
     pub(super) departing: bool,
+    leader: LeaderHistory,
+    /// The addresses that have answered or failed, until that holds for all of them.
+    tried_addresses: BTreeSet<String>,
+    has_looked_around: bool,
+    /// Whether [`Identity::former_addresses`] are still contacted.
+    asks_former_addresses: bool,
 }
 
 impl Machine {
@@ -160,17 +178,22 @@ impl Machine {
             since: now.monotonic,
             rest_until: now.monotonic,
             departing: false,
+            leader: LeaderHistory::default(),
+            tried_addresses: BTreeSet::new(),
+            has_looked_around: false,
+            asks_former_addresses: true,
         }
     }
 
-    /// Whether Raft may take part: the data directory is new, or enough servers have confirmed that it is current.
+    /// Whether Raft may take part: the data directory is new, or enough servers have confirmed that it is current,
+    /// and no recovery is under way.
     pub(crate) fn is_open(&self) -> bool {
-        self.open
+        self.open && !self.identity.awaits_recovery() && self.identity.support.is_none()
     }
 
     /// Whether this server is in a cluster and takes part in it.
     pub(crate) fn is_settled(&self) -> bool {
-        self.view.initialized && self.open
+        self.view.initialized && self.is_open()
     }
 
     /// This server's hello.
@@ -192,16 +215,44 @@ impl Machine {
             attempt: self.identity.attempt,
             settled: self.is_settled(),
             last_log: self.view.last_log,
+            log_end: Some(self.view.log_end),
+            incarnation: self.identity.incarnation.clone(),
+            candidacy: self.identity.candidacy().cloned(),
+            supports: self.identity.support.as_ref().map(|support| support.recovery.clone()),
+            leadership: self.leader.leadership(now.monotonic),
+            voters: self.voters(),
         }
+    }
+
+    fn voters(&self) -> usize {
+        self.view.members.values().filter(|member| member.voter).count()
     }
 
     /// The addresses of other servers, which this server contacts periodically.
     pub(crate) fn targets(&self) -> BTreeSet<String> {
+        let mut targets = self.current_targets();
+        if self.asks_former_addresses {
+            targets.extend(self.identity.former_addresses.iter().filter(|address| self.is_other(address)).cloned());
+        }
+        targets
+    }
+
+    /// The addresses of other servers, without those from before a recovery.
+    fn current_targets(&self) -> BTreeSet<String> {
         let peers = self.peers.values().map(|peer| &peer.hello.server.address);
         let members = self.view.members.values().map(|member| &member.server.address);
         let all = self.local.retry_join.iter().chain(self.known_addresses.keys()).chain(peers).chain(members);
-        let own = |address: &String| *address == self.local.server.address || self.own_addresses.contains(address);
-        all.filter(|address| !own(address) && !address.is_empty()).cloned().collect()
+        all.filter(|address| self.is_other(address)).cloned().collect()
+    }
+
+    fn is_other(&self, address: &str) -> bool {
+        !address.is_empty() && address != self.local.server.address && !self.own_addresses.contains(address)
+    }
+
+    fn note_tried(&mut self, address: &str) {
+        if !self.has_looked_around {
+            self.tried_addresses.insert(address.to_owned());
+        }
     }
 
     /// The last hello of each server that was recently in contact.
@@ -215,6 +266,8 @@ impl Machine {
         let mut actions = Vec::new();
         let verdict = if self.is_self(&asked.hello) {
             Verdict::Fine
+        } else if let Some(verdict) = self.meet_other_incarnation(&asked.hello, now, &mut actions) {
+            verdict
         } else {
             let verdict = self.check(&asked.hello, now, &mut actions);
             self.invited |= asked.question == Question::Invite && !matches!(verdict, Verdict::Refused(_));
@@ -243,6 +296,11 @@ impl Machine {
 
         self.forget_former_server_at(address, &answer.hello);
         self.refusals.remove(address);
+        self.note_tried(address);
+        if self.meet_other_incarnation(&answer.hello, now, &mut actions).is_some() {
+            return actions;
+        }
+
         // Both sides must accept each other. This is the other server's verdict on this one.
         match &answer.verdict {
             Verdict::Refused(refused) => return vec![self.refused(refused, address, &answer.hello)],
@@ -269,6 +327,7 @@ impl Machine {
             JoinProgress::NotPledged => self.abandon_attempt(now),
             JoinProgress::Joined(cluster) if self.identity.cluster.is_none() && self.identity.pledge.is_none() => {
                 self.identity.cluster = Some(cluster.clone());
+                self.identity.incarnation.clone_from(&answer.hello.incarnation);
             }
             JoinProgress::NotNow(why) => actions.push(Action::Warn(format!("cannot join the cluster yet: {why}"))),
             JoinProgress::Joined(_) | JoinProgress::Nothing => {}
@@ -288,6 +347,7 @@ impl Machine {
 
     /// Handles a failed request to the server at `address`.
     pub(super) fn receive_failure(&mut self, address: &str, error: &TransportError) -> Vec<Action> {
+        self.note_tried(address);
         match error {
             // Nothing listens at the address, so the server that used it is gone.
             TransportError::Unreachable(_) => {
@@ -323,6 +383,10 @@ impl Machine {
         if let Some(why) = self.refused_by_all(now.monotonic) {
             return vec![Action::Stop(why)];
         }
+        self.leader.observe(self.view.has_leader, now.monotonic);
+        if let Some(action) = self.poll_recovery(now) {
+            return vec![action];
+        }
         if self.view.initialized {
             return self.maintain(now.monotonic);
         }
@@ -333,7 +397,9 @@ impl Machine {
         if let Some(pledge) = self.identity.pledge.clone() {
             return self.collect_pledges(&pledge, now);
         }
-        if let Some(member) = self.present(now.monotonic).find(|hello| hello.initialized && hello.cluster.is_some()) {
+        // A survivor that waits for a recovery cannot add this server.
+        let members = self.present(now.monotonic).filter(|hello| hello.initialized && hello.cluster.is_some());
+        if let Some(member) = members.min_by_key(|hello| hello.leadership == Leadership::None) {
             return vec![self.ask_to_join(member)];
         }
         self.begin_attempt(now);
@@ -363,6 +429,7 @@ impl Machine {
     /// Records a server's hello.
     fn record_hello(&mut self, hello: &Hello, now: Duration, actions: &mut Vec<Action>) {
         let id = hello.raft_id;
+        self.release_support(hello);
 
         // A pledge is void once its founder has begun a later attempt without founding that cluster.
         if let Some(pledge) = &self.identity.pledge
@@ -420,7 +487,7 @@ impl Machine {
     /// Increments [`Identity::count`], and on the leader keeps the Raft configuration up to date with the servers'
     /// hellos.
     fn maintain(&mut self, now: Duration) -> Vec<Action> {
-        if self.open && now.saturating_sub(self.counted) >= COUNT_EVERY {
+        if self.is_open() && now.saturating_sub(self.counted) >= COUNT_EVERY {
             self.identity.count += 1;
             self.counted = now;
             self.forget_former_servers(now);

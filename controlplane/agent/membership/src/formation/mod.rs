@@ -1,4 +1,4 @@
-//! Cluster formation: how servers bootstrap, join and leave a cluster.
+//! Cluster formation: how servers bootstrap, join, leave and recover a cluster.
 //!
 //! ```text
 //! hellos, Raft's view, time ─> Machine ─> Driver ─> disk, then peers and Raft
@@ -16,9 +16,13 @@ mod feature_level;
 mod fence;
 mod hello;
 mod identity;
+mod incarnation;
 mod machine;
 mod refusal;
 mod retry_join;
+mod set_aside;
+mod storage;
+mod survivor;
 
 #[cfg(test)]
 mod tests;
@@ -27,31 +31,37 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rand::RngExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::{Call, Handlers};
 use weft_model::feature::LEVEL;
 use weft_raft::peer::PeerIdentity;
-use weft_raft::{Raft, Server, Transport};
+use weft_raft::{Raft, Server, SimulationRng, Transport};
 use weft_settings::ClusterConfig;
 
-pub use data_dir::{Opened, Rejoin, inspect, open};
+pub use data_dir::{inspect, open};
 use driver::{Driver, Input};
-pub use driver::{FormationStatus, JoinError};
+pub use driver::{FormationStatus, JoinError, Stop};
 pub use fence::InboundFence;
 use fence::{OutboundFence, Participation};
 use hello::{Asked, Hello, JoinProgress, Question, Verdict};
-use identity::Identity;
+pub use identity::Identity;
 use machine::{LocalServer, Machine, Now};
 use retry_join::Schedule;
+pub use storage::{Opened, Rejoin, SetAside, Storage, request_recovery};
+pub use survivor::Survivor;
 
 /// Asks the leader to add a server to the cluster.
 const JOIN: Call<Hello, (Verdict, JoinProgress)> = Call::new("formation/join");
 
 /// A server that was in contact within this time is not replaced by another one with its name or address.
 const GONE_AFTER: Duration = Duration::from_secs(5);
+
+/// How long a server that waits for a recovery delays its start.
+const DECISION_MAX: Duration = Duration::from_secs(6);
 
 /// The capacity of the input queue of cluster formation. Senders wait when it is full.
 const QUEUE: usize = 256;
@@ -74,7 +84,7 @@ pub struct Formation {
 impl Bootstrap {
     pub fn new(identity: &Identity) -> Self {
         let (sender, inputs) = mpsc::channel(QUEUE);
-        let cluster = identity.cluster_or_pledge().map(str::to_owned);
+        let cluster = identity.raft_cluster();
         let (participation, seen) = watch::channel(Participation { open: false, cluster });
         let inbound = Arc::new(InboundFence::new(seen, sender.clone()));
         Self { inputs, sender, participation, inbound }
@@ -102,15 +112,23 @@ impl Bootstrap {
         }
 
         let retry_join = retry_join.iter().cloned().collect();
-        let local = LocalServer { server, version, level: LEVEL, nonce: rand::random(), expect, retry_join };
-        let now = Now { wall: weft_host::now(), random: rand::random(), ..Now::default() };
+        let local = LocalServer {
+            server,
+            version,
+            level: LEVEL,
+            nonce: SimulationRng.random(),
+            expect,
+            retry_join,
+            rejoins_as_new: opened.may_rejoin,
+        };
+        let now = Now { wall: weft_host::now(), random: SimulationRng.random(), ..Now::default() };
         let machine = Machine::new(local, opened.identity.clone(), driver::view(&raft), now);
 
         let (status, status_receiver) = watch::channel(FormationStatus::default());
         let driver = Driver {
             machine,
             saved: opened.saved,
-            identity_file: opened.identity_file,
+            storage: opened.storage,
             raft: Arc::clone(&raft),
             transport,
             peer_identity,
@@ -125,6 +143,7 @@ impl Bootstrap {
             asking: JoinSet::new(),
         };
 
+        driver.publish_status();
         let task = AbortOnDropHandle::new(weft_tasks::spawn(driver.run()));
         (Formation { sender: self.sender, status: status_receiver }, task)
     }
@@ -148,12 +167,23 @@ impl Formation {
 
     /// Waits until this server takes part in a cluster.
     pub async fn settled(&self) {
-        // The channel closes only when the driver has stopped with a reason, which `refused` returns.
+        // The channel closes only when the driver has stopped with a reason, which `stopped` returns.
         drop(self.status.clone().wait_for(|status| status.settled).await);
     }
 
+    /// Waits a few seconds at most for the outcome of a recovery, so that a starting server answers no request with data
+    /// that is about to be replaced.
+    ///
+    /// # Errors
+    /// This server cannot continue with its data.
+    pub async fn decided(&self) -> Result<(), Stop> {
+        let mut status = self.status.clone();
+        drop(timeout(DECISION_MAX, status.wait_for(|status| !status.is_deciding || status.stop.is_some())).await);
+        self.status().stop.map_or(Ok(()), Err)
+    }
+
     /// Waits until this server must stop, and says why.
-    pub async fn refused(&self) -> String {
+    pub async fn stopped(&self) -> Stop {
         let mut status = self.status.clone();
         let stopped = status.wait_for(|status| status.stop.is_some()).await;
         let why = stopped.ok().and_then(|status| status.stop.clone());

@@ -1,9 +1,14 @@
 //! The error messages with which servers refuse another server. "This server" is the refused one, which logs the
 //! message.
 
-use weft_raft::Server;
+use weft_raft::{LogEnd, Server};
 
-use super::hello::{Kind, Refused};
+use super::hello::{Hello, Kind, Refused};
+
+const REJOIN: &str = "once with --rejoin-as-new, which sets its files aside and joins as a new server";
+
+const TAKE_OVER: &str = "To continue with this server's data instead, and give up what only the others have: stop \
+     them, run `weft operator raft recover` here, start this server, and then start the others with --rejoin-as-new";
 
 pub(super) fn datacenter(theirs: &str, ours: &str) -> Refused {
     foreign(format!(
@@ -58,15 +63,57 @@ pub(super) fn same_node_id(other: &Server) -> Refused {
 
 pub(super) fn old_disk(known: &str, found: &str) -> Refused {
     lasting(format!(
-        "this server's data directory is an older copy: {known}, but {found}. It must not vote. \
-         Start it once with --rejoin-as-new, which empties the directory and joins as a new server"
+        "this server's data directory is an older copy: {known}, but {found}. It must not vote. Start it {REJOIN}"
     ))
 }
 
 pub(super) fn removed() -> Refused {
-    let why = "this server was removed from its cluster. Start it once with --rejoin-as-new, which empties its data \
-               directory and joins as a new server";
-    Refused { why: why.to_owned(), kind: Kind::Removed }
+    Refused { why: format!("this server was removed from its cluster. Start it {REJOIN}"), kind: Kind::Removed }
+}
+
+pub(super) fn not_kept(member: &Hello) -> String {
+    format!(
+        "this server was removed from its cluster by the recovery on {}, whose log was at least as recent. Start it \
+         {REJOIN}",
+        founder(member)
+    )
+}
+
+pub(super) fn has_more(own: LogEnd, taken: LogEnd, member: &Hello) -> String {
+    format!(
+        "this server was removed from its cluster by the recovery on {}, but its log is more recent: it ends at {own}, \
+         and the recovered log ended at {taken}. This server may have acknowledged writes that the cluster lacks. To \
+         join without them, start it {REJOIN}. {TAKE_OVER}",
+        founder(member)
+    )
+}
+
+pub(super) fn rival(member: &Hello) -> String {
+    format!(
+        "the cluster was recovered twice, and continues with the recovery on {}, to which {} belongs. This server may \
+         have acknowledged writes that the cluster lacks. To join without them, start it {REJOIN}. {TAKE_OVER}",
+        founder(member),
+        member.server
+    )
+}
+
+/// The `--rejoin-as-new` of versions before 0.5.0 deletes the files.
+pub(super) fn other_incarnation(ours: &Hello) -> Refused {
+    if ours.incarnation.is_none() {
+        return foreign("this server belongs to a recovery of the cluster that the other one has missed".to_owned());
+    }
+
+    let why = format!(
+        "this server was removed from its cluster by the recovery on {}. Install weft {} or later, and then start it \
+         {REJOIN}",
+        founder(ours),
+        ours.version
+    );
+    Refused { why, kind: Kind::Removed }
+}
+
+fn founder(member: &Hello) -> &str {
+    member.incarnation.as_ref().map_or(&member.server.name, |incarnation| &incarnation.founder)
 }
 
 fn foreign(why: String) -> Refused {

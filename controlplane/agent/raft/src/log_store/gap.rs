@@ -15,6 +15,7 @@ use std::io;
 
 use super::writer::Job;
 use super::{LogStore, log_membership, purged_record, vote_record};
+use crate::config::Config;
 use crate::disk::{RecordBatch, RecordChange};
 use crate::error::StartError;
 use crate::types::{LogId, Membership, SnapshotMeta, Vote};
@@ -37,13 +38,14 @@ impl Gap {
 }
 
 impl LogStore {
-    /// Repairs a gap in the log of this server, `id`: a purge by weft 0.2.0 or earlier could delete one entry too many.
+    /// Repairs a gap in the log of this server: a purge by weft 0.2.0 or earlier could delete one entry too many.
     /// If the raft snapshot covers that entry, it counts as purged. Otherwise the server gets the log from a leader
     /// again, or fails if there is no other voter. Must be called before the first write to the log. Blocks.
-    pub(crate) fn repair(&self, id: u64, snapshot: &SnapshotMeta) -> Result<(), StartError> {
+    pub(crate) fn repair(&self, config: &Config, snapshot: &SnapshotMeta) -> Result<(), StartError> {
         let Some(gap) = self.inner.cache.lock().gap else { return Ok(()) };
         let path = self.inner.records.path();
         let index = gap.index;
+        let id = config.node_id;
 
         if let Some(upto) = gap.closed_by_purge(snapshot.last_log_id) {
             self.purge_gap(upto).map_err(StartError::io(path))?;
@@ -54,13 +56,17 @@ impl LogStore {
         // Raft begins with the members of the raft snapshot. As their only voter, this server would elect itself.
         let has_peers = |members: &Membership| members.voter_ids().any(|voter| voter != id);
         let newest = log_membership(&*self.inner.records, index).map_err(StartError::io(path))?;
-        if !has_peers(snapshot.last_membership.membership()) || !newest.as_ref().is_none_or(has_peers) {
+        let is_alone = !has_peers(snapshot.last_membership.membership()) || !newest.as_ref().is_none_or(has_peers);
+        if is_alone && !config.awaits_recovery {
             return Err(StartError::MissingEntry { path: path.to_owned(), index });
         }
 
         // Cuts the log before the gap in memory only, and stores a vote in a new term, so that a leader resends entries
         // that this server has already acknowledged.
         self.hide_from_gap(id).map_err(StartError::io(path))?;
+        if config.awaits_recovery {
+            return Ok(());
+        }
         tracing::warn!(
             index,
             "a purge has deleted a live entry of the raft log; this server gets the log from the leader again, and \

@@ -7,16 +7,21 @@ use tokio_util::sync::CancellationToken;
 use crate::data_dir::DataDir;
 use crate::disk::{Directory, Disk, FileSystem, Files, Records, Volume};
 use crate::error::StartError;
-use crate::log_store::{Durability, ReopeningDb};
+use crate::log_store::{Access, Db, Durability, ReopeningDb};
 
 pub(crate) struct RealDisk {
     dir: Arc<DataDir>,
     durability: Durability,
+    access: Access,
 }
 
 impl RealDisk {
     pub(crate) fn new(dir: Arc<DataDir>, durability: Durability) -> Self {
-        Self { dir, durability }
+        Self { dir, durability, access: Access::Write }
+    }
+
+    pub(crate) fn read_only(dir: Arc<DataDir>) -> Self {
+        Self { dir, durability: Durability::Synced, access: Access::Read }
     }
 
     fn directory(&self, path: std::path::PathBuf) -> Directory {
@@ -26,7 +31,11 @@ impl RealDisk {
 
 impl Disk for RealDisk {
     fn records(&self) -> Result<Arc<dyn Records>, StartError> {
-        Ok(Arc::new(ReopeningDb::open(Arc::clone(&self.dir), self.durability)?))
+        let dir = Arc::clone(&self.dir);
+        match self.access {
+            Access::Write => Ok(Arc::new(ReopeningDb::open(dir, self.durability)?)),
+            Access::Read => Ok(Arc::new(Db::open(dir, self.durability, Access::Read)?)),
+        }
     }
 
     fn metadata(&self) -> Arc<dyn Files> {

@@ -93,7 +93,7 @@ pub(crate) struct Agent {
     /// Address of a server to join; may be given several times
     #[arg(long, value_name = "HOST:PORT")]
     retry_join: Vec<String>,
-    /// Empty the data directory, which the cluster has refused, and join as a new server
+    /// Set aside the data that the cluster has refused, and join as a new server
     #[arg(long)]
     rejoin_as_new: bool,
     /// Let an empty cluster wait for `weft snapshot restore`, so that running proxies keep their configuration

@@ -94,3 +94,13 @@ fn m36_a_leader_whose_disk_hangs() {
 fn m37_a_candidate_that_lags() {
     found_in("partitions", "M37", &["I25"]);
 }
+
+#[test]
+fn m38_a_recovery_from_the_longest_log() {
+    found_in("recovery", "M38", &["I26"]);
+}
+
+#[test]
+fn m39_a_late_survivor_that_continues() {
+    found_in("recovery", "M39", &["I26"]);
+}

@@ -55,3 +55,11 @@ fn a_connected_majority_gets_a_leader() {
     let elections = reports.iter().filter(|report| report.leaders > 1).count();
     assert!(elections > 30, "only {elections} partitions needed an election");
 }
+
+#[test]
+#[cfg_attr(feature = "mutants", ignore = "mutants may be active")]
+fn a_recovery_ends_in_one_cluster_with_the_most_recent_log() {
+    let reports = run_all(Scenario::Recovery, 50);
+    let mut events = reports.iter().flat_map(|report| &report.faults);
+    assert!(events.any(|event| event.contains("its log is more recent")), "no late survivor had more");
+}

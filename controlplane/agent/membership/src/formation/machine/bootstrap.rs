@@ -7,14 +7,12 @@ use weft_raft::Server;
 
 use super::super::hello::{Hello, JoinProgress, Question};
 use super::super::identity::Pledge;
-use super::{Action, Machine, Now, PRESENT};
+use super::{Action, LOOK_AROUND, Machine, Now, PRESENT};
 
 /// How long an attempt to bootstrap a cluster waits for the pledges of the other servers.
 const PLEDGES_MAX: Duration = Duration::from_secs(5);
 /// The longest pause after an abandoned attempt to bootstrap a cluster. The actual pause is random.
 const REST_MAX: Duration = Duration::from_secs(2);
-/// A server with `bootstrap_expect = 1` and known addresses first looks for a cluster there, for this long.
-const LOOK_AROUND: Duration = Duration::from_millis(1500);
 
 impl Machine {
     /// Pledges to join the new cluster of a server that has asked for it, if this server belongs to no cluster and has

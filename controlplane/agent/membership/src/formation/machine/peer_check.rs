@@ -19,7 +19,7 @@ impl Machine {
 
         let admitted = admission::compatible(theirs, &ours)
             .and_then(|()| admission::not_self(theirs, &ours))
-            .and_then(|()| admission::level(theirs, &self.view))
+            .and_then(|()| admission::level(theirs, &ours, &self.view))
             .and_then(|()| admission::clock(theirs, &ours))
             .and_then(|()| admission::current_data(theirs, last_count, &self.view))
             .and_then(|()| admission::not_removed(theirs, &self.view));
@@ -93,7 +93,7 @@ impl Machine {
         if up < REFUSED_FOR || !nobody || (self.is_settled() && !alone) {
             return None;
         }
-        let targets = self.targets();
+        let targets = self.current_targets();
         let refusals: Option<Vec<_>> = targets.iter().map(|target| self.refusals.get_key_value(target)).collect();
         let (address, why) = *refusals?.first()?;
         Some(format!("refused by the server at {address}: {why}"))

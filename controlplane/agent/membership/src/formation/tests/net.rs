@@ -71,7 +71,8 @@ impl Net {
             read_replica: false,
         };
         let retry_join = if expect == 1 { BTreeSet::new() } else { (0..3).map(|n| format!("h{n}:1")).collect() };
-        let local = LocalServer { server, version: "1".to_owned(), level: 1, nonce: 0, expect, retry_join };
+        let local =
+            LocalServer { server, version: "1".to_owned(), level: 1, expect, retry_join, ..LocalServer::default() };
         let saved = Identity::new(self.rng.random_range(1..u64::MAX / 2), "dc1");
         let machine = Machine::new(local.clone(), saved.clone(), RaftView::default(), self.now());
         self.servers.push(Node { local, saved, view: RaftView::default(), machine, up: true, stopped: None });
@@ -256,7 +257,7 @@ impl Net {
                     let members: BTreeMap<_, _> = members.into_iter().map(place).collect();
                     self.servers[server].view = RaftView { initialized: true, members, ..RaftView::default() };
                 }
-                Action::Stop(why) => self.servers[server].stopped = Some(why),
+                Action::Stop(why) | Action::Restart(why) => self.servers[server].stopped = Some(why),
                 Action::SetAddress { .. } | Action::UpdateServer { .. } | Action::Warn(_) => {}
             }
         }

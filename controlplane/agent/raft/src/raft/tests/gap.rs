@@ -1,6 +1,5 @@
 //! Servers whose log lacks the first entry after its purged ones.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use openraft::raft::VoteRequest;
 use tokio::time::{sleep, timeout};
 use weft_model::Command;
 
-use crate::testing::{Cluster, PATIENCE, Server, kept, log_id, lose_first_entry, member};
+use crate::testing::{Cluster, PATIENCE, Server, kept, log_id, lose_first_entry};
 use crate::transport::{Caller, Method};
 use crate::types::{Types, Vote};
 use crate::{StartError, inspect, recover, wire};
@@ -59,9 +58,7 @@ async fn a_single_server_names_the_missing_entry_and_loses_only_that() {
         let error = Server::start(kept(dir.path())).await.map(drop).unwrap_err();
         assert!(matches!(error, StartError::MissingEntry { index, .. } if index == lost), "{error}");
 
-        let with_others = recover(dir.path(), BTreeMap::from([1, 2].map(|id| (id, member(id))))).unwrap_err();
-        assert!(with_others.to_string().contains("no other server can stay"), "{with_others}");
-        recover(dir.path(), BTreeMap::from([(1, member(1))])).unwrap();
+        recover(dir.path()).unwrap();
         assert_eq!(names_after_start(dir.path()).await, [&["a", "b", "c"], &after[1..]].concat());
     }
 }
@@ -132,7 +129,7 @@ async fn a_server_that_repairs_its_log_elects_no_server_without_its_entries() {
     // Without a leader, the entries after the gap stay on the disk.
     stop(&mut cluster, damaged).await;
     let stopped = inspect(&cluster.path(damaged)).unwrap();
-    assert_eq!((stopped.missing_entry, stopped.last_index), (Some(lost), last));
+    assert_eq!((stopped.missing_entry, stopped.log_end.index), (Some(lost), last));
 
     for id in [damaged, behind, complete] {
         cluster.run(id).await.unwrap();

@@ -1,19 +1,19 @@
-//! `weft operator raft recover`: replaces the members of a cluster that has lost its quorum, in the data directory of
-//! one server.
+//! `weft operator raft recover`: compares the logs of the survivors of a cluster, and prepares its recovery from one.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::failure::{CommandResult, Failure};
+use weft_membership::formation::Survivor;
 use weft_raft::Server;
 
 use crate::output;
 
 /// Recover a cluster that has lost its quorum
 ///
-/// This command replaces the members in the data directory of a stopped server. Choose the server with the longest
-/// log: the cluster continues with its data. The other members receive the change when they run. Servers that are
-/// left out must be emptied before they may join again (weft agent --rejoin-as-new).
+/// Run this command on a stopped server, and then start that server. The cluster continues with the log of one survivor.
+/// Choose the one whose log ends in the highest term, and among those at the highest index; --dry-run prints both.
+/// Servers named with --peer set their files aside and follow by themselves. The others need weft agent --rejoin-as-new.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -24,42 +24,92 @@ pub(crate) struct Recover {
     /// Data directory of the stopped server
     #[arg(long, value_name = "DIR")]
     data_dir: PathBuf,
-    /// Server to keep, by node name or ID, with its new address; may be given several times
+    /// Server to keep, by node name or ID, with its new address; may be given several times. A majority of them must run
     #[arg(long, value_name = "SERVER[=HOST:PORT]")]
     peer: Vec<String>,
     /// Continue with this server alone even though its log lacks an entry, and lose the write of that entry
     #[arg(long, conflicts_with = "peer")]
     skip_missing_entry: bool,
-    /// Print the members without changing them
+    /// Print the end of the log and the members, and change nothing
     #[arg(long)]
     dry_run: bool,
+    /// Data directory of another survivor, or a copy of it, to name the one to recover; may be given several times
+    #[arg(long, value_name = "DIR", requires = "dry_run")]
+    compare: Vec<PathBuf>,
 }
+
+const RULE: &str = "Run this on every survivor, and recover the one with the highest term. If the terms are equal, \
+     recover the one with the highest index.";
 
 impl Recover {
     pub(crate) fn run(&self) -> CommandResult {
-        let known = weft_raft::inspect(&self.data_dir).context("Error recovering")?;
+        let survivor = open(&self.data_dir)?;
+        let known = &survivor.log;
         let members = if self.dry_run && self.peer.is_empty() {
             known.members.clone()
         } else {
             chosen(known.id, &known.members, &self.peer)?
         };
-        output::print(&format!("The log of this server ends at index {}.", known.last_index))?;
+
+        output::print(&format!("The last entry of this server has term {}.", known.log_end.term))?;
+        output::print(&format!("The log of this server ends at index {}.", known.log_end.index))?;
         if let Some(index) = known.missing_entry {
             output::print(&format!("The log lacks the entry {index}, which is at most one write."))?;
         }
         output::print(&table(&members))?;
         if self.dry_run {
-            return Ok(DONE);
+            return self.advise(&survivor);
         }
+
         if known.missing_entry.is_some() && !self.skip_missing_entry {
             return Err(Failure::new(
                 "Error recovering: this log is incomplete. Recover a server with a complete log, or lose the missing \
                  write with --skip-missing-entry",
             ));
         }
-        weft_raft::recover(&self.data_dir, members).context("Error recovering")?;
-        output::finish("The members were replaced. Start this server first.")
+
+        let servers = if members.len() > 1 { "these servers" } else { "this server" };
+        survivor.request_recovery(members).map_err(failure)?;
+        output::finish(&format!(
+            "The recovery is prepared. Start {servers}. The cluster continues with this log, unless a running server has \
+             a more recent one."
+        ))
     }
+
+    /// Says which survivor to recover.
+    fn advise(&self, survivor: &Survivor) -> CommandResult {
+        if let Some(why) = &survivor.identity.refused {
+            output::print(&format!("Note: {why}."))?;
+        }
+        if self.compare.is_empty() {
+            return output::finish(RULE);
+        }
+
+        let mut best = (survivor.log.log_end, &self.data_dir);
+        for dir in self.compare.iter().filter(|dir| **dir != self.data_dir) {
+            let other = open(dir)?;
+            if other.identity.cluster != survivor.identity.cluster {
+                return Err(failure(format!("--compare {}: this server belongs to another cluster", dir.display())));
+            }
+
+            output::print(&format!("The log in {} ends at {}.", dir.display(), other.log.log_end))?;
+            if other.log.log_end > best.0 {
+                best = (other.log.log_end, dir);
+            }
+        }
+        output::finish(&format!(
+            "Recover the server of {}: none of the others has a more recent log.",
+            best.1.display()
+        ))
+    }
+}
+
+fn open(dir: &Path) -> Result<Survivor, Failure> {
+    Survivor::open(dir).map_err(failure)
+}
+
+fn failure(error: impl std::fmt::Display) -> Failure {
+    Failure::new(format!("Error recovering: {error:#}"))
 }
 
 /// The servers that `peers` selects as members of the recovered cluster. The server whose data directory is recovered
