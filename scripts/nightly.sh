@@ -12,7 +12,7 @@ unset MAKEFLAGS
 
 nightly_stages=(build release linker-scripts outside ui-endurance real-servers slow-tests gateways teams drawn-hosts
     clients stack conformance conformance-node without-k8s sim fuzz-api fuzz
-    measuring-tests flood deadlines upgrades jepsen wan-outage enforced year compare)
+    measuring-tests flood deadlines upgrades jepsen lost-majority wan-outage enforced year compare)
 soak_stages=(build release ui-endurance slow-tests gateways teams drawn-hosts compose fleet
     clients kubernetes conformance-envoy sim fuzz-api fuzz
     vm vm-oldest upgrades enforced recovery random-faults year selftest compare)
@@ -56,7 +56,7 @@ run() {
         without-k8s) cargo clippy -p weft --no-default-features --locked --target-dir "$CARGO_TARGET_DIR/check" -- -D warnings ;;
         upgrades) make upgrades FROM="$(size "$(scripts/releases.sh | tail -n 1)" '')" ;;
         jepsen) make jepsen ;;
-        wan-outage | recovery) make jepsen ONLY="$1" ;;
+        lost-majority | wan-outage | recovery) make jepsen ONLY="$1" ;;
         enforced) make jepsen ONLY=enforced DURATION="$(size 240 '')" ;;
         year) YEAR_NAMES=$(size 300000 1000000) YEAR_DAYS=$(size 120 365) shipped ignored_tests "$year" --no-capture ;;
         random-faults) make random-faults ;;

@@ -131,7 +131,10 @@ fn never_back(run: &RunData, server: &str, dumps: &[Dump]) -> Vec<Finding> {
     for pair in dumps.windows(2) {
         let before = &pair[0];
         let after = &pair[1];
-        if after.fresh {
+        // A server that follows a recovery begins with an empty log, under a new ID.
+        let has_followed =
+            before.text("Incarnation") != after.text("Incarnation") && before.number("ID") != after.number("ID");
+        if after.fresh || has_followed {
             continue;
         }
         let restarted = before.boot != after.boot;

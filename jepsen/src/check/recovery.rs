@@ -1,8 +1,9 @@
 //! Checker C11: when the faults end, a leader is elected in time, all members reach the same index, and writes succeed.
+//! A connected majority acknowledges a write in time even during a partial partition.
 
 use super::slowness::Slowness;
 use super::verdict::{Checker, Finding, Verdict};
-use crate::history::{Dump, MarkerKind, RunData};
+use crate::history::{Dump, FaultRecord, MarkerKind, RunData};
 
 /// The checker C11.
 #[derive(Clone, Copy, Debug, Default)]
@@ -12,6 +13,8 @@ pub struct Recovery;
 const SLACK_NS: u64 = 1_500_000_000;
 /// The period after the end of the faults for which the machine's slowness is measured.
 const LOOK_NS: u64 = 10_000_000_000;
+/// The time in which a connected majority must acknowledge a write.
+const MAJORITY_NS: u64 = 3_000_000_000;
 
 impl Checker for Recovery {
     fn name(&self) -> &'static str {
@@ -29,7 +32,7 @@ impl Checker for Recovery {
 
     fn check(&self, run: &RunData) -> Verdict {
         let slow = Slowness::of(run, run.config.heal_ns, run.config.heal_ns + LOOK_NS);
-        let mut times = Vec::new();
+        let mut times = Vec::from_iter(run.nemesis.iter().filter_map(|fault| late_majority(run, fault)));
         let healed = run.config.heal_ns > 0;
         if healed {
             times.extend(write_again(run, slow));
@@ -66,6 +69,15 @@ fn limit(run: &RunData, slow: Slowness) -> u64 {
 /// Whether an operation with this name, e.g. `get`, only reads.
 fn reads(call: &str) -> bool {
     matches!(call, "read" | "get" | "wait" | "list" | "inspect" | "dump" | "call" | "converge")
+}
+
+fn late_majority(run: &RunData, fault: &FaultRecord) -> Option<Finding> {
+    let took_ms = fault.observed[FaultRecord::FIRST_WRITE_MS].as_u64()?;
+    let slow = Slowness::of(run, fault.start_ns, fault.start_ns + MAJORITY_NS);
+    if took_ms * 1_000_000 <= slow.extend_limit(MAJORITY_NS) {
+        return None;
+    }
+    Some(finding("late-majority", format!("{}: no acknowledged write for {took_ms} ms ({slow:?})", fault.what)))
 }
 
 fn write_again(run: &RunData, slow: Slowness) -> Option<Finding> {

@@ -318,12 +318,20 @@ impl Cluster {
         join_all(names.iter().map(|name| self.kill(name, Exit::CLUSTER_LOST))).await;
         for name in names {
             std::fs::remove_dir_all(self.info(name)?.data)?;
-            if let Some(server) = self.servers.lock().get_mut(name) {
-                server.extra = extra.iter().map(|word| (*word).to_owned()).collect();
-            }
-            self.start(name)?;
+            self.start_with(name, extra)?;
         }
         Ok(())
+    }
+
+    /// Starts a stopped server with further arguments, for this start only.
+    ///
+    /// # Errors
+    /// As [`Cluster::start`].
+    pub fn start_with(&self, name: &str, extra: &[&str]) -> Result<()> {
+        if let Some(server) = self.servers.lock().get_mut(name) {
+            server.extra = extra.iter().map(|word| (*word).to_owned()).collect();
+        }
+        self.start(name)
     }
 
     /// The names of all members of the cluster, including stopped ones.

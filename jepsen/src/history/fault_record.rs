@@ -6,7 +6,7 @@ use serde_json::Value;
 /// One line of `nemesis.jsonl`: a fault, and the period in which it was in force.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultRecord {
-    /// `F1` to `F27`.
+    /// `F1` to `F29`.
     pub fault: String,
     /// A description of the fault, e.g. `partition: halves`.
     pub what: String,
@@ -64,6 +64,9 @@ pub struct Link {
 }
 
 impl FaultRecord {
+    /// The key in `observed` for the time after which a connected majority has acknowledged a write.
+    pub const FIRST_WRITE_MS: &str = "first_write_ms";
+
     /// The description of a cut between the datacenters, by which checkers recognize it.
     pub const WAN_CUT: &str = "partition: datacenters";
 

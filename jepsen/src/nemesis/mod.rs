@@ -15,6 +15,7 @@ mod kill;
 mod leader;
 mod member;
 mod noise;
+mod partial;
 mod partition;
 mod pause;
 mod power;

@@ -11,6 +11,7 @@ use super::kill::Kill;
 use super::leader::LeaderFault;
 use super::member::MembershipChange;
 use super::noise::Noise;
+use super::partial::Partial;
 use super::partition::Partition;
 use super::pause::Pause;
 use super::power::Power;
@@ -20,7 +21,7 @@ use super::rot::Rot;
 use super::sidecar::SidecarFault;
 use super::stall::Stall;
 use super::upgrade::Upgrade;
-use crate::cluster::mesh::Action::{self, ForcePromote, Promote, Rebuild, Restore, Rotate};
+use crate::cluster::mesh::Action::{self, ForcePromote, Promote, Rebuild, Recover, Restore, Rotate};
 use crate::cluster::mesh::Role::{Peer, Primary, Secondary};
 use crate::net::Feature;
 
@@ -30,7 +31,7 @@ pub(super) const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A fault that the nemesis can inject, with its name, its number and its requirements.
 pub struct Row {
     pub name: &'static str,
-    /// `F1` to `F27`. A letter follows if a run must cover each variant of the fault.
+    /// `F1` to `F29`. A letter follows if a run must cover each variant of the fault.
     pub number: &'static str,
     pub fault: &'static dyn Fault,
     pub needs: &'static [Need],
@@ -106,6 +107,13 @@ pub static FAULTS: &[Row] = &[
     row("actions-primary-away", "F27b", &Random(Some(Primary)), MESH),
     row("actions-secondary-away", "F27c", &Random(Some(Secondary)), MESH),
     row("actions-peer-away", "F27d", &Random(Some(Peer)), MESH),
+    row("partial-one-follower", "F28a", &Partial::OneFollower, WEFT),
+    row("partial-one-way", "F28b", &Partial::OneWay, WEFT),
+    row("partial-star", "F28c", &Partial::Star, WEFT),
+    row("partial-hanging-disk", "F28d", &Partial::HangingDisk, &[Need::Weft, Need::Shim]),
+    row("recover-primary", "F29a", &Fixed(&[Recover(Primary)], None), MESH),
+    row("recover-secondary", "F29b", &Fixed(&[Recover(Secondary)], None), MESH),
+    row("recover-peer", "F29c", &Fixed(&[Recover(Peer)], None), MESH),
 ];
 
 /// The fault with this name.

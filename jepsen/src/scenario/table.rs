@@ -1,5 +1,5 @@
-//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation`, `tokens`, `revocation` and `purge`;
-//! the others run at night or for the self-test.
+//! The table of test scenarios. Every change must pass `S1` to `S9`, `federation`, `tokens`, `revocation`, `purge` and
+//! `partial`; the others run at night or for the self-test.
 
 use super::Scenario;
 use crate::nemesis::{FAULTS, Need};
@@ -22,6 +22,8 @@ pub static SCENARIOS: &[(&str, bool, Build)] = &[
     ("tokens", true, tokens),
     ("revocation", true, revocation),
     ("purge", true, purge),
+    ("partial", true, partial),
+    ("lost-majority", false, lost_majority),
     ("wan-outage", false, wan_outage),
     ("enforced", false, enforced),
     ("recovery", false, recovery),
@@ -125,6 +127,27 @@ fn purge() -> Scenario {
     scenario.hold(100, 1500)
 }
 
+fn partial() -> Scenario {
+    let what = "registers and sets while the leader of five servers is half cut off, or its disk hangs";
+    let faults = ["partial-one-follower", "partial-one-way", "partial-star", "partial-hanging-disk"];
+    let mut scenario = Scenario::new("partial", what, &["register", "set"], &faults, 40);
+    scenario.servers = 5;
+    // The links that the next fault leaves open must be connected again.
+    scenario.rest_ms = 3000;
+    scenario.hold(3500, 5000)
+}
+
+/// The faults of the mesh that need three servers in each cluster.
+const LOST_MAJORITY: [&str; 3] = ["recover-primary", "recover-secondary", "recover-peer"];
+
+fn lost_majority() -> Scenario {
+    let what = "calls between two datacenters and a peer while an operator recovers the servers of each";
+    let mut scenario = Scenario::new("lost-majority", what, &["mesh"], &LOST_MAJORITY, 60);
+    scenario.catch_up_seconds = 120;
+    scenario.rest_ms = 3000;
+    scenario
+}
+
 fn wan_outage() -> Scenario {
     // One track holds the cut. The other finds the network claimed, and kills leaders during the cut.
     let what = "config entries and intentions in two datacenters during a WAN cut of three minutes";
@@ -145,7 +168,8 @@ fn enforced() -> Scenario {
 
 fn recovery() -> Scenario {
     let what = "calls between two datacenters and a peer while an operator rotates, promotes, rebuilds and restores";
-    let faults = Vec::from_iter(FAULTS.iter().filter(|row| row.needs.contains(&Need::Mesh)).map(|row| row.name));
+    let of_mesh = FAULTS.iter().filter(|row| row.needs.contains(&Need::Mesh)).map(|row| row.name);
+    let faults = Vec::from_iter(of_mesh.filter(|name| !LOST_MAJORITY.contains(name)));
     let mut scenario = Scenario::new("recovery", what, &["mesh"], &faults, 360);
     scenario.catch_up_seconds = 360;
     // Proxies get their new certificates in the pauses.

@@ -6,6 +6,7 @@
 //! ```
 
 mod commands;
+mod lost_majority;
 mod operator;
 mod topology;
 

@@ -11,6 +11,7 @@ use rand::rngs::StdRng;
 use serde_json::{Value, json};
 
 use super::commands::{read, retry, servers, weft};
+use super::lost_majority;
 use super::topology::{SITES, Site};
 use crate::cluster::Cluster;
 use crate::history::{Meta, OpResult, Pending};
@@ -43,6 +44,8 @@ pub enum Action {
     Rebuild(Role),
     /// Restore a snapshot into the running cluster.
     Restore(Role),
+    /// Kill the servers, and continue with `weft operator raft recover`.
+    Recover(Role),
 }
 
 /// What the operator has done so far, and therefore expects.
@@ -93,7 +96,9 @@ impl Operator {
         let is_present = |role| Some(self.site(role)) != away;
         match action {
             Action::Rotate(Role::Primary) if !self.informed.contains(&self.primary) => false,
-            Action::Rotate(role) | Action::Rebuild(role) | Action::Restore(role) => is_present(role),
+            Action::Rotate(role) | Action::Rebuild(role) | Action::Restore(role) | Action::Recover(role) => {
+                is_present(role)
+            }
             Action::Promote => is_present(Role::Primary) && is_present(Role::Secondary),
             Action::ForcePromote => !is_present(Role::Primary),
         }
@@ -143,6 +148,10 @@ impl Operator {
                 // Proxies, client agents and the other clusters reach the empty cluster in this time.
                 tokio::time::sleep(Duration::from_millis(rng.random_range(4000..=9000))).await;
                 complete(pending, self.restore(role, snapshot).await)
+            }
+            Action::Recover(role) => {
+                let pending = self.invoke("recover", self.site(role), Value::Null);
+                complete(pending, lost_majority::recover(&self.cluster, self.site(role), rng).await)
             }
             Action::Restore(role) => {
                 let site = self.site(role);
