@@ -69,8 +69,9 @@ impl Answers {
         is_quorum(&self.voters, |id| self.by_server.get(&id).is_some_and(|answer| answer.is_working && fits(answer)))
     }
 
+    /// Only working servers count, because the others do not answer a leader's heartbeats.
     pub(super) fn highest_term(&self) -> u64 {
-        self.by_server.values().map(|answer| answer.term).max().unwrap_or_default()
+        self.by_server.values().filter(|answer| answer.is_working).map(|answer| answer.term).max().unwrap_or_default()
     }
 }
 
