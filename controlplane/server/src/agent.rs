@@ -45,13 +45,18 @@ pub fn run(config: Config) -> anyhow::Result<()> {
 }
 
 /// Runs the agent, and starts it again whenever a recovery has changed its Raft log.
-async fn serve(config: Config, log: Logging) -> anyhow::Result<()> {
+async fn serve(mut config: Config, log: Logging) -> anyhow::Result<()> {
     let mut signals = Signals::new().context("signals")?;
     loop {
         match serve_once(&config, log.clone(), &mut signals).await {
             Err(error) if is_restart(&error) => {}
             outcome => return outcome,
         }
+
+        // Reloads may have changed the configuration since the start of the process.
+        let source = config.source.clone();
+        let loaded = weft_tasks::spawn_blocking(move || weft_settings::load(&source)).await?;
+        config = loaded.map_err(|faults| anyhow::anyhow!("configuration: {faults}"))?;
     }
 }
 

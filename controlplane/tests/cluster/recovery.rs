@@ -199,6 +199,46 @@ async fn a_late_survivor_says_that_it_has_more_and_keeps_its_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_running_peer_follows_with_its_reloaded_configuration() {
+    let mut cluster = Cluster::formed(3).await;
+    let leader = cluster.leader(0).await;
+    cluster.servers.swap(0, leader);
+    std::fs::write(cluster.path().join("more.hcl"), r#"service { name = "reloaded" }"#).unwrap();
+    let [founder, peer, lost] = &mut cluster.servers[..] else { panic!("expected three servers") };
+    peer.put("/v1/agent/reload", "").await;
+
+    lost.kill();
+    founder.put("/v1/kv/a", "1").await;
+    founder.kill();
+    assert_eq!(recover(founder, &[&peer.setup.name]).await.0, 0);
+    founder.restart();
+
+    peer.put("/v1/kv/b", "2").await;
+    peer.voters("two voters", |voters| voters.len() == 2).await;
+    assert!(peer.get("/v1/agent/services").await["reloaded"].is_object());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_has_not_copied_the_log_names_its_previous_files() {
+    let mut cluster = stopped_with_a_lagging_server().await;
+    let [follower, founder, _] = &mut cluster.servers[..] else { panic!("expected three servers") };
+    assert_eq!(recover(founder, &[]).await.0, 0);
+    founder.restart();
+    founder.put("/v1/kv/since", "1").await;
+    follower.restart();
+    follower.ended().await;
+
+    founder.kill();
+    follower.setup.more.push("--rejoin-as-new".to_owned());
+    follower.restart();
+    follower.get("/v1/agent/self").await;
+    follower.kill();
+
+    let (code, output) = recover(follower, &[]).await;
+    assert!(code == 1 && output.contains("set-aside/1: use that folder"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_recovery_does_not_replace_a_working_cluster() {
     let mut cluster = Cluster::formed(3).await;
     cluster.servers[0].terminate().await;

@@ -219,7 +219,7 @@ impl Machine {
             incarnation: self.identity.incarnation.clone(),
             candidacy: self.identity.candidacy().cloned(),
             supports: self.identity.support.as_ref().map(|support| support.recovery.clone()),
-            leadership: self.leader.leadership(now.monotonic),
+            leadership: self.leadership(now.monotonic),
             voters: self.voters(),
         }
     }

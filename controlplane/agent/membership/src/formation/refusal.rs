@@ -8,7 +8,8 @@ use super::hello::{Hello, Kind, Refused};
 const REJOIN: &str = "once with --rejoin-as-new, which sets its files aside and joins as a new server";
 
 const TAKE_OVER: &str = "To continue with this server's data instead, and give up what only the others have: stop \
-     them, run `weft operator raft recover` here, start this server, and then start the others with --rejoin-as-new";
+     them, run `weft operator raft recover` here, start this server, and once it leads, start the others with \
+     --rejoin-as-new";
 
 pub(super) fn datacenter(theirs: &str, ours: &str) -> Refused {
     foreign(format!(

@@ -56,12 +56,23 @@ fn free_folder(parent: &Path, reason: SetAside) -> io::Result<PathBuf> {
         return Ok(folder);
     }
 
+    Ok(parent.join((highest_number(parent)? + 1).to_string()))
+}
+
+/// The folder of the last recovery or rejoin.
+pub(super) fn latest(dir: &Path) -> Option<PathBuf> {
+    let parent = dir.join(FOLDER);
+    let number = highest_number(&parent).ok().filter(|number| *number > 0)?;
+    Some(parent.join(number.to_string()))
+}
+
+fn highest_number(parent: &Path) -> io::Result<u64> {
     let mut highest = 0;
     for entry in fs::read_dir(parent)? {
         let number = entry?.file_name().to_string_lossy().parse::<u32>().unwrap_or_default();
         highest = highest.max(u64::from(number));
     }
-    Ok(parent.join((highest + 1).to_string()))
+    Ok(highest)
 }
 
 fn if_exists<T>(result: io::Result<T>) -> io::Result<()> {

@@ -117,7 +117,7 @@ fn resume(mut identity: Identity, storage: &dyn Storage, rejoin: Rejoin) -> anyh
         }
         None => {
             if rejoin == Rejoin::AsNew {
-                tracing::warn!("--rejoin-as-new has no effect: no cluster has refused this data directory so far");
+                tracing::warn!("--rejoin-as-new keeps this server's data for now: no cluster has refused it");
             }
             Ok(identity)
         }

@@ -11,6 +11,7 @@ use weft_raft::{Server, StoppedServer};
 use super::data_dir::{DataDir, IDENTITY_FILE, LOCK_FILE};
 use super::data_dir_check;
 use super::identity::Identity;
+use super::set_aside;
 use super::storage::{Storage, request_recovery};
 
 /// All that the command may create or replace.
@@ -38,6 +39,15 @@ impl Survivor {
         Ok(Self { log: log?, identity: identity.unwrap_or_default(), dir: dir.to_owned(), _lock: lock })
     }
 
+    /// The files that this server has set aside last, if it has not become a member of a cluster since.
+    #[must_use]
+    pub fn previous_files(&self) -> Option<PathBuf> {
+        if self.log.members.contains_key(&self.log.id) {
+            return None;
+        }
+        set_aside::latest(&self.dir)
+    }
+
     /// See [`request_recovery`].
     ///
     /// # Errors
@@ -56,7 +66,7 @@ fn restore_owner(dir: &Path) -> anyhow::Result<()> {
         let is_foreign = |file: fs::Metadata| file.uid() != original.uid() && !file.is_symlink();
         if fs::symlink_metadata(&path).is_ok_and(is_foreign) {
             let changed = lchown(&path, Some(original.uid()), Some(original.gid()));
-            changed.with_context(|| format!("cannot give {} to the user {}", path.display(), original.uid()))?;
+            changed.with_context(|| format!("cannot give {} to user {}", path.display(), original.uid()))?;
         }
     }
     Ok(())

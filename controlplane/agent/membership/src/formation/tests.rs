@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use net::Net;
 
-use super::hello::{Hello, Kind, Verdict};
+use super::hello::{Hello, Kind, Leadership, Verdict};
+use super::identity::Recovery;
 use super::machine::{Action, RaftMember, RaftView};
 
 #[test]
@@ -347,4 +348,23 @@ fn the_address_of_a_former_server_is_not_contacted_for_ever() {
     now.monotonic += Duration::from_secs(2 * 3600);
     machine.poll(now);
     assert_eq!(machine.targets(), members);
+}
+
+#[test]
+fn a_recovery_waits_for_a_survivor_that_does_not_report_its_term() {
+    let mut net = Net::new(7, 3, 3);
+    net.run(Duration::from_secs(10));
+    let now = net.now();
+    for other in [1, 2] {
+        let hello = net.servers[other].machine.hello(now);
+        net.ask(0, &Hello { log_end: None, last_log: 1000, leadership: Leadership::None, ..hello });
+    }
+
+    let candidate = &mut net.servers[0].machine;
+    let peers = [candidate.hello(now).raft_entry()].into();
+    candidate.identity.recovery = Some(Recovery { peers, ..Recovery::default() });
+    let actions = candidate.poll(now);
+
+    assert!(actions.iter().any(|action| matches!(action, Action::Warn(why) if why.contains("upgrade that server"))));
+    assert!(candidate.identity.candidacy().is_some() && candidate.identity.transition.is_none());
 }

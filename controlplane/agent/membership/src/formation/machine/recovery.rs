@@ -13,7 +13,6 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use weft_model::mutant::{Mutant, active};
-use weft_raft::LogEnd;
 
 use super::super::hello::{Hello, Leadership, Verdict};
 use super::super::identity::{Recovery, Support, Transition};
@@ -46,7 +45,7 @@ impl LeaderHistory {
         }
     }
 
-    pub(super) fn leadership(self, now: Duration) -> Leadership {
+    fn leadership(self, now: Duration) -> Leadership {
         match self {
             Self::Since(since) if now >= since + STABLE_AFTER => Leadership::Stable,
             Self::Since(_) => Leadership::New,
@@ -113,13 +112,21 @@ impl Machine {
             LeaderHistory::Until(until) => until,
             LeaderHistory::Since(_) => now,
         };
-        // The only voter leads from its start, so it counts as starting until it has asked the others.
-        let is_starting = matches!(self.leader, LeaderHistory::Never) || self.is_deciding();
         Circumstances {
             is_recovering: self.identity.recovery.is_some(),
-            wants_to_rejoin: self.local.rejoins_as_new && is_starting,
+            wants_to_rejoin: self.wants_to_rejoin(),
             has_lost_quorum: now >= leaderless_since + QUORUM_LOST_AFTER,
         }
+    }
+
+    /// The only voter leads from its start, so it counts as starting until it has asked the others.
+    fn wants_to_rejoin(&self) -> bool {
+        self.local.rejoins_as_new && (matches!(self.leader, LeaderHistory::Never) || self.is_deciding())
+    }
+
+    /// A server that is ready to give way reports no leader, so that a rival does not give way too.
+    pub(super) fn leadership(&self, now: Duration) -> Leadership {
+        if self.wants_to_rejoin() { Leadership::None } else { self.leader.leadership(now) }
     }
 
     fn prepare_to_follow(&mut self, member: &Hello) {
@@ -142,6 +149,16 @@ impl Machine {
             return Some(Action::Restart(format!(
                 "{} has a leader, so the cluster needs no recovery: joining it again",
                 member.server
+            )));
+        }
+
+        if self.identity.recovery.is_some()
+            && let Some(outdated) = self.survivors(now.monotonic).find(|hello| hello.log_end.is_none())
+        {
+            return Some(Action::Warn(format!(
+                "the recovery waits, because {} runs weft {}, which does not say how recent its log is: upgrade that \
+                 server",
+                outdated.server, outdated.version
             )));
         }
 
@@ -175,19 +192,8 @@ impl Machine {
         self.survivors(now).find(|hello| hello.leadership == Leadership::Stable && is_fresh(hello)).cloned()
     }
 
-    /// Servers before 0.5.0 report only the index of their last entry.
-    fn log_end_of(&self, hello: &Hello) -> LogEnd {
-        hello.log_end.unwrap_or(LogEnd { term: self.view.log_end.term, index: hello.last_log })
-    }
-
-    /// Orders survivors by their logs. Among equal logs, the candidate that waits for the fewest peers is the best.
-    fn rank(&self, hello: &Hello) -> impl Ord + use<> {
-        let candidacy = hello.candidacy.as_ref().map(|recovery| Reverse((recovery.peers.len(), hello.raft_id)));
-        (self.log_end_of(hello), candidacy)
-    }
-
     fn best_survivor(&self, now: Duration) -> Option<&Hello> {
-        self.survivors(now).max_by_key(|hello| self.rank(hello))
+        self.survivors(now).max_by_key(|hello| rank(hello))
     }
 
     fn yield_to_better_survivor(&mut self, now: Now) {
@@ -195,9 +201,9 @@ impl Machine {
             return;
         }
 
-        let own_rank = self.rank(&self.hello(now));
-        let better = self.best_survivor(now.monotonic).filter(|best| self.rank(best) > own_rank);
-        let better = better.map(|best| (best.server.clone(), self.log_end_of(best)));
+        let own_rank = rank(&self.hello(now));
+        let better = self.best_survivor(now.monotonic).filter(|best| rank(best) > own_rank);
+        let better = better.map(|best| (best.server.clone(), best.log_end.unwrap_or_default()));
         if let Some(recovery) = &mut self.identity.recovery {
             recovery.yielded_to = better;
         }
@@ -211,7 +217,8 @@ impl Machine {
         let Some(best) = self.best_survivor(now) else { return };
         let Some(recovery) = &best.candidacy else { return };
 
-        if recovery.peers.contains_key(&self.identity.raft_id) && self.log_end_of(best) >= self.view.log_end {
+        if recovery.peers.contains_key(&self.identity.raft_id) && best.log_end.unwrap_or_default() >= self.view.log_end
+        {
             let recovery = recovery.id.clone();
             self.identity.support = Some(Support { recovery, candidate: best.server.clone(), count: best.count });
         }
@@ -298,6 +305,12 @@ impl Machine {
              operator raft recover` here"
         ))
     }
+}
+
+/// Orders survivors by their logs. Among equal logs, the candidate that waits for the fewest peers is the best.
+fn rank(hello: &Hello) -> impl Ord + use<> {
+    let candidacy = hello.candidacy.as_ref().map(|recovery| Reverse((recovery.peers.len(), hello.raft_id)));
+    (hello.log_end, candidacy)
 }
 
 /// What the operator should know about a server of another incarnation that this one does not give way to.

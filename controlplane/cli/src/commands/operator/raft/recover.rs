@@ -63,8 +63,8 @@ impl Recover {
 
         if known.missing_entry.is_some() && !self.skip_missing_entry {
             return Err(Failure::new(
-                "Error recovering: this log is incomplete. Recover a server with a complete log, or lose the missing \
-                 write with --skip-missing-entry",
+                "Error recovering: this log is incomplete. Keep this server stopped and recover one with a complete \
+                 log, or lose the missing write with --skip-missing-entry",
             ));
         }
 
@@ -93,6 +93,9 @@ impl Recover {
             }
 
             output::print(&format!("The log in {} ends at {}.", dir.display(), other.log.log_end))?;
+            if let Some(index) = other.log.missing_entry {
+                output::print(&format!("It lacks the entry {index}, which is at most one write."))?;
+            }
             if other.log.log_end > best.0 {
                 best = (other.log.log_end, dir);
             }
@@ -105,7 +108,16 @@ impl Recover {
 }
 
 fn open(dir: &Path) -> Result<Survivor, Failure> {
-    Survivor::open(dir).map_err(failure)
+    let survivor = Survivor::open(dir).map_err(failure)?;
+    if let Some(previous) = survivor.previous_files() {
+        return Err(failure(format!(
+            "the server of {} has begun to join its cluster anew, and has not copied the log yet. Its previous files \
+             are in {}: use that folder as its data directory, for this command and for the server",
+            dir.display(),
+            previous.display()
+        )));
+    }
+    Ok(survivor)
 }
 
 fn failure(error: impl std::fmt::Display) -> Failure {
