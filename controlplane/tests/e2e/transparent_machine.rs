@@ -365,6 +365,9 @@ impl Machine {
     }
 
     async fn settings_close_further_ways(&self) {
+        // The container's proxy may still be applying the configuration of the previous step.
+        until_answered(&self.container, "10.78.0.1:5432", "10.78.0.2").await;
+
         let file = self.dir.join("owners.json");
         let former: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
         let set = |settings: Value| {
