@@ -41,6 +41,7 @@ mod unix_socket;
 mod watches;
 
 pub use app::Agent;
+pub use client_agent::{JoinMethod, reset_identity};
 pub use listeners::Addresses;
 
 /// The version of weft. The Consul-compatible API reports [`weft_model::CONSUL_VERSION`] instead.

@@ -6,6 +6,7 @@ mod agent_files;
 mod agents;
 mod anti_entropy;
 mod canaries;
+mod clones;
 mod edges;
 mod federation;
 mod forming;

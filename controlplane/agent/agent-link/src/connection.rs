@@ -26,7 +26,7 @@ use weft_model::secret::Secret;
 use weft_raft::TransportError;
 use weft_raft::peer::{self, Tls};
 
-use crate::message::{HELLO, Hello, RESOLVE_TOKEN, TOKEN};
+use crate::message::{CLONE_STATUS, RESOLVE_TOKEN, TOKEN};
 use crate::relayed::{CONNECTION_WINDOW, RelayedBodies, WINDOW};
 
 /// The interval and the timeout of HTTP/2 keep-alive pings to the connected server.
@@ -55,17 +55,6 @@ pub trait Greeting: Send + Sync {
 
     /// Sends the first message on a connection. Returns the addresses of all servers.
     fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>>;
-}
-
-/// A client agent introduces itself with its node.
-impl Greeting for Hello {
-    fn pause(&self) -> Duration {
-        Duration::from_millis(250)
-    }
-
-    fn greet<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Result<BTreeSet<String>, RequestError>> {
-        async move { Ok(connection.ask(HELLO, self, &Secret::default(), GREETING_MAX).await?.servers) }.boxed()
-    }
 }
 
 /// An agent's connection to the servers. Clones share it.
@@ -131,6 +120,8 @@ pub enum ConnectionState {
     Connected(String),
     /// The servers refuse this agent. `lasting`: retrying does not help.
     Refused { why: String, lasting: bool },
+    /// The servers refuse this agent because another process has its identity.
+    Clone { why: String },
 }
 
 /// Why a client agent's message to a server got no successful answer.
@@ -274,6 +265,11 @@ impl Servers {
                     self.0.state.send_replace(ConnectionState::Connected(address));
                     return Ok(connection);
                 }
+                // A server without a leader would admit the clone.
+                Err(why @ RequestError::Refused(CLONE_STATUS, _)) => {
+                    error = why;
+                    break;
+                }
                 Err(why) => {
                     tracing::debug!(server = address, %why, "cannot connect to a server");
                     error = more_informative(error, why);
@@ -347,6 +343,7 @@ impl Servers {
             RequestError::Refused(StatusCode::BAD_REQUEST, why) => {
                 ConnectionState::Refused { why: why.clone(), lasting: true }
             }
+            RequestError::Refused(CLONE_STATUS, why) => ConnectionState::Clone { why: why.clone() },
             RequestError::Refused(_, _) | RequestError::Unreachable(_) | RequestError::ConnectionLost(_) => {
                 ConnectionState::Looking
             }
@@ -502,7 +499,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::message::PROTOCOL;
+    use crate::introduction::Introduction;
 
     fn servers(address: String) -> Servers {
         let client = ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
@@ -517,7 +514,7 @@ mod tests {
             name: "server".try_into().unwrap(),
             owner: |_| None,
         };
-        let hello = Hello { protocol: PROTOCOL, node: Node::default(), version: String::new() };
+        let hello = Introduction::new(Node::default(), "", Secret::default);
         Servers::new(tls, Arc::new(hello), Arc::default(), BTreeSet::from([address]), None)
     }
 

@@ -8,5 +8,6 @@
 
 pub mod connection;
 pub mod forward;
+pub mod introduction;
 pub mod message;
 mod relayed;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Deserializer, Serialize};
 use weft_access::Known;
 use weft_calls::Call;
+use weft_membership::clones::ProcessStamp;
 use weft_membership::coordinates::Coordinates;
 use weft_model::acl::{GroupTicket, MachineRequest, SecretHash};
 use weft_model::catalog::{Node, Service};
@@ -36,6 +37,9 @@ pub const DNS_SETTINGS: &str = "x-weft-dns";
 /// The size limit of all headers of a message together, in bytes. It allows for [`DNS_SETTINGS`] with the TTLs of many
 /// services.
 pub const HEADERS_MAX: u32 = 256 << 10;
+
+/// The status with which a server refuses the hello of a clone, if that hello has a [`ProcessStamp`].
+pub const CLONE_STATUS: http::StatusCode = http::StatusCode::LOCKED;
 
 /// The calls that client agents send to servers.
 pub const HELLO: Call<Hello, Welcome> = Call::new("/weft/client/hello");
@@ -91,13 +95,17 @@ pub struct Hello {
     pub protocol: u32,
     pub node: Node,
     pub version: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub process: Option<ProcessStamp>,
 }
 
-/// A heartbeat, which contains only the name of the agent's node. Other messages that need no more use the same body.
+/// A heartbeat. Other messages that need only the name of the agent's node use the same body.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Heartbeat {
     pub node: NodeName,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub process: Option<ProcessStamp>,
 }
 
 /// A server's answer to [`Hello`] and to heartbeats of a client agent.

@@ -7,6 +7,7 @@
 
 pub mod agent_tls;
 pub mod autopilot;
+pub mod clones;
 pub mod coordinates;
 pub mod formation;
 pub mod heartbeats;

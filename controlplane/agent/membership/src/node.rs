@@ -25,7 +25,7 @@ pub const CONSUL_VERSION_META: &str = "consul-version";
 const OWN_META: [&str; 5] = [SEGMENT, CONSUL_VERSION_META, WEFT_VERSION_META, LOCALITY_META[0], LOCALITY_META[1]];
 
 /// The file in the data directory with the node ID.
-const ID_FILE: &str = "node-id";
+pub const ID_FILE: &str = "node-id";
 
 /// The service name of servers in the catalog.
 pub const SERVER_SERVICE: &str = "consul";

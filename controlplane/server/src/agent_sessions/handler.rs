@@ -17,6 +17,7 @@ use weft_host::access::{AccessControl as _, Bearer, TokenLabel, UnknownToken};
 use weft_host::admission::{Admission, Client, Mode, Operation};
 use weft_host::metrics::ApiMetrics;
 use weft_membership::agent_tls::DatacenterTls;
+use weft_membership::clones::{AgentProcess, Clones};
 use weft_membership::coordinates::Coordinates;
 use weft_membership::heartbeats::LastSeen;
 use weft_membership::node::{GONE, RESTARTING, serf_health_update};
@@ -52,6 +53,7 @@ pub(crate) struct AgentHandler {
     pub(crate) admission: Arc<Admission>,
     pub(crate) metrics: Arc<ApiMetrics>,
     pub(crate) last_seen: LastSeen,
+    pub(crate) clones: Clones,
     pub(crate) datacenter: Datacenter,
     pub(crate) tls: DatacenterTls,
     pub(crate) join_addresses: Vec<String>,
@@ -70,13 +72,17 @@ impl From<String> for AgentError {
 
 impl AgentHandler {
     /// Accepts an agent unless its node name or node ID is in use.
-    pub(super) fn hello(&self, hello: &Hello) -> Result<Welcome, AgentError> {
+    pub(super) async fn hello(&self, hello: &Hello, process: &AgentProcess) -> Result<Welcome, AgentError> {
+        self.refuse_clone(hello, process).await?;
         check_hello(hello, &StateView::new(&self.store.current()))?;
         self.last_seen.record(hello.node.name.clone(), Duration::ZERO);
         Ok(self.welcome())
     }
 
-    pub(super) fn heartbeat(&self, beat: &Heartbeat) -> Welcome {
+    pub(super) fn heartbeat(&self, beat: &Heartbeat, process: Option<&Arc<AgentProcess>>) -> Welcome {
+        if let Some(process) = process {
+            self.clones.record_heartbeat(process, beat.process);
+        }
         self.last_seen.record(beat.node.clone(), Duration::ZERO);
         self.welcome()
     }
@@ -305,7 +311,7 @@ impl AgentHandler {
         Some(Known { accessor: grant.accessor, rules: grant.rules, expires: grant.expires, label })
     }
 
-    fn require(&self, token: &Secret, state: &State, need: &Permission) -> Result<(), AgentError> {
+    pub(super) fn require(&self, token: &Secret, state: &State, need: &Permission) -> Result<(), AgentError> {
         if !self.acl.enabled() {
             return Ok(());
         }
@@ -350,8 +356,8 @@ fn check_hello(hello: &Hello, view: &StateView<'_>) -> Result<(), AgentError> {
     let same_id = view.nodes().into_iter().find(|known| known.value.id == node.id && known.value.name != node.name);
     match same_id.filter(|known| is_alive(&known.value.name)) {
         Some(known) => conflict(format!(
-            "node ID {:?} is in use by the live node {:?}: a data directory must not be copied, give this agent an \
-             empty --data-dir",
+            "node ID {:?} is in use by the live node {:?}: if this machine is a clone, give it an identity of its \
+             own with `weft machine reset --data-dir DIR`",
             node.id,
             known.value.name.as_str()
         )),
@@ -440,9 +446,8 @@ mod tests {
             index += 1;
             let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, index, Timestamp(1), command);
             state = apply(&state, index, &envelope).state;
-            let judged = |node| {
-                check_hello(&Hello { protocol: PROTOCOL, node, version: String::new() }, &StateView::new(&state))
-            };
+            let judged =
+                |node| check_hello(&Hello { protocol: PROTOCOL, node, ..Hello::default() }, &StateView::new(&state));
             let replaced = [node("a", "1"), node("a", "2"), node("b", "1")].map(|node| judged(node).is_ok());
             (replaced, former_name(&node("b", "1"), &StateView::new(&state)))
         };

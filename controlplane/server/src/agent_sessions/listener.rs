@@ -22,7 +22,7 @@ use tonic::service::Routes;
 use tower::ServiceExt as _;
 use weft_agent_link::message::{
     ALIAS_HEALTH, APPLY, COORDINATES, DNS, DNS_CLIENT, DNS_SETTINGS, DNS_TRANSPORT, EXPOSED_CHECK, HEADERS_MAX,
-    HEARTBEAT, HELLO, JOIN, LEAVE, MESH_GATEWAY, NEAR_LIMITS, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
+    HEARTBEAT, HELLO, Hello, JOIN, LEAVE, MESH_GATEWAY, NEAR_LIMITS, NODE, NODE_ENTRIES, RENEW, RESOLVE_TOKEN, TOKEN,
 };
 use weft_calls::Message;
 use weft_dns::{Handler, Transport};
@@ -32,11 +32,13 @@ use weft_host::audit::{Audit, AuditResult, Change};
 use weft_host::forwarded::{Caller, OnBehalf};
 use weft_http::Router;
 use weft_membership::agent_tls::MachineIdentity;
+use weft_membership::clones::AgentProcess;
 use weft_metrics::limits::{Limit, Measure, Usage, reports, watched};
 use weft_model::NodeName;
 use weft_model::secret::Secret;
 use weft_raft::peer::OtherAgents;
 
+use super::clones;
 use super::handler::{AgentError, AgentHandler};
 
 /// The HTTP path prefixes of the gRPC services for proxies.
@@ -87,6 +89,14 @@ pub(crate) struct Services {
     pub(crate) stop: CancellationToken,
 }
 
+/// What is known about the client agent at the other end of a connection.
+struct Session {
+    remote: IpAddr,
+    machine: Option<MachineIdentity>,
+    /// Set by the agent's hello.
+    process: OnceLock<Arc<AgentProcess>>,
+}
+
 impl AgentListener {
     /// Starts to serve these services (REST API, xDS, DNS) to client agents.
     pub(crate) fn open(&self, inside: Services) {
@@ -109,16 +119,16 @@ impl OtherAgents for AgentListener {
 
         let ip = remote.ip();
         let stop = inside.stop.clone();
-        let machine = machine.map(Arc::new);
+        let session = Arc::new(Session { remote: ip, machine, process: OnceLock::new() });
         let handler = inside.handler.clone();
-        let caller = machine.clone();
-        let answer = move |request| inside.clone().answer(request, ip, caller.clone());
+        let caller = Arc::clone(&session);
+        let answer = move |request| inside.clone().answer(request, Arc::clone(&caller));
 
         // The connection of a machine ends as soon as its identity is revoked.
         async move {
             tokio::select! {
                 () = converse(stream, (ip, STREAMS_MAX), (stop, cut), answer) => {}
-                () = handler.revoked(machine.as_deref()) => {}
+                () = handler.revoked(session.machine.as_ref()) => {}
             }
         }
         .boxed()
@@ -259,21 +269,21 @@ impl Services {
     }
 
     /// Routes a client agent's request to the handler of internal messages, the HTTP API or the gRPC services.
-    async fn answer(
-        self,
-        request: Request<Incoming>,
-        remote: IpAddr,
-        machine: Option<Arc<MachineIdentity>>,
-    ) -> Response<Body> {
+    async fn answer(self, request: Request<Incoming>, session: Arc<Session>) -> Response<Body> {
+        if session.process.get().is_some_and(|process| process.is_clone()) {
+            return refusal(clones::refusal());
+        }
+
+        let remote = session.remote;
         let path = request.uri().path();
         if path.starts_with(AGENT_MESSAGES) {
-            return self.message(request, machine.as_deref(), remote).await.unwrap_or_else(refusal);
+            return self.message(request, &session).await.unwrap_or_else(refusal);
         }
 
         let mut request = request.map(Body::new);
         let node_in_header = || header(request.headers(), NODE).map(NodeName::from);
         // The verified identity of a machine overrides the node that the request names.
-        if let Some(node) = machine.map(|machine| machine.node.clone()).or_else(node_in_header) {
+        if let Some(node) = session.machine.as_ref().map(|machine| machine.node.clone()).or_else(node_in_header) {
             OnBehalf { node }.mark(remote, &mut request);
         } else {
             request.extensions_mut().insert(Caller(remote.to_canonical()));
@@ -312,18 +322,22 @@ impl Services {
     }
 
     /// Dispatches an internal message of a client agent to the handler for its path.
-    async fn message(
-        &self,
-        request: Request<Incoming>,
-        machine: Option<&MachineIdentity>,
-        remote: IpAddr,
-    ) -> Result<Response<Body>, AgentError> {
+    async fn message(&self, request: Request<Incoming>, session: &Session) -> Result<Response<Body>, AgentError> {
         let (head, body) = request.into_parts();
         let token = Secret::from(header(&head.headers, TOKEN).unwrap_or_default());
         let body = Limited::new(body, MESSAGE_MAX).collect().await.map_err(|error| error.to_string())?.to_bytes();
         let path = head.uri.path();
 
         let handler = &self.handler;
+        let remote = session.remote;
+        let machine = session.machine.as_ref();
+        let process = session.process.get();
+        if let Some(process) = process
+            && (path == NODE_ENTRIES.name || path == APPLY.name)
+        {
+            handler.authorize_process(process, &token);
+        }
+
         // An agent that has joined with a token may act only for its own node.
         let handler_for = |node: &NodeName| match machine.filter(|machine| machine.node != *node) {
             Some(machine) => Err(AgentError(
@@ -338,10 +352,17 @@ impl Services {
                 RENEW.answer(&body, async |held| handler.renew(machine, &held, remote).await).await
             }
             _ if path == HELLO.name => {
-                HELLO.answer(&body, async |hello| handler_for(&hello.node.name)?.hello(&hello)).await
+                let welcome = async |hello: Hello| {
+                    let handler = handler_for(&hello.node.name)?;
+                    let new = || Arc::new(AgentProcess::new(&hello.node, hello.process, remote));
+                    let process = session.process.get_or_init(new);
+                    handler.authorize_process(process, &token);
+                    handler.hello(&hello, process).await
+                };
+                HELLO.answer(&body, welcome).await
             }
             _ if path == HEARTBEAT.name => {
-                HEARTBEAT.answer(&body, async |beat| Ok(handler_for(&beat.node)?.heartbeat(&beat))).await
+                HEARTBEAT.answer(&body, async |beat| Ok(handler_for(&beat.node)?.heartbeat(&beat, process))).await
             }
             _ if path == NEAR_LIMITS.name => {
                 let record = async |(node, text): (NodeName, String)| {

@@ -6,6 +6,7 @@
 //! ```
 
 mod audit;
+mod clones;
 mod handler;
 mod listener;
 mod machine_groups;

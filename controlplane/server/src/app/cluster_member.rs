@@ -9,6 +9,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_calls::Handlers;
 use weft_membership::agent_tls;
 use weft_membership::autopilot::Health;
+use weft_membership::clones::Clones;
 use weft_membership::formation::{self, Bootstrap};
 use weft_membership::heartbeats::LastSeen;
 use weft_membership::node;
@@ -107,10 +108,12 @@ impl ClusterMember {
         let health = Health::default();
         let timers = Timers::new(Arc::clone(&store), leads(&raft));
         let last_seen = LastSeen::default();
+        let clones = Clones::default();
         let mut leader_handlers = Handlers::default();
         formation.serve(&mut leader_handlers, &raft);
         cluster::serve(&mut leader_handlers, &raft, &health, Arc::clone(&timers));
         last_seen.serve(&mut leader_handlers);
+        clones.serve(&mut leader_handlers, Arc::clone(&store));
         rate_limits::grant_tokens(&mut leader_handlers, Arc::clone(&store));
         raft.serve_as_leader(leader_handlers);
 
@@ -119,8 +122,19 @@ impl ClusterMember {
         // The keys that encrypt snapshots are derived from the join secrets, so a join secret also decrypts a snapshot.
         let seal_keys = snapshot_keys(config.security.encrypt.as_ref().map_or("", |secrets| secrets.reveal()));
         let join_addresses = config.cluster.join_addresses.clone();
-        let cluster =
-            LocalCluster { raft, raft_id, store, node, formation, expect, departure, seal_keys, tls, join_addresses };
+        let cluster = LocalCluster {
+            raft,
+            raft_id,
+            store,
+            node,
+            formation,
+            clones,
+            expect,
+            departure,
+            seal_keys,
+            tls,
+            join_addresses,
+        };
         Ok(Self { cluster, agents, port: ServerPort { stop: stop_peers, task: peers }, health, timers, last_seen })
     }
 

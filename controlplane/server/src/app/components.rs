@@ -202,6 +202,7 @@ impl Components {
                 admission: Arc::clone(&self.common.admission),
                 metrics: Arc::clone(&self.host.metrics),
                 last_seen: member.last_seen.clone(),
+                clones: member.cluster.clones.clone(),
                 datacenter: node.datacenter.clone(),
                 tls,
                 join_addresses,

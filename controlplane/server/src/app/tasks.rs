@@ -68,6 +68,7 @@ pub(super) fn after_registration(
         always("grants", duties::grants::run(store(), raft())),
         always("autopilot", autopilot.run()),
         when(config.has_server_port(), "heartbeats", heartbeats::run(store(), raft(), member.last_seen.clone())),
+        when(config.has_server_port(), "clones", member.cluster.clones.clone().run(raft())),
         when(
             config.acl.enabled,
             "ACL tokens",

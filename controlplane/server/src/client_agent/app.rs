@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::future::{pending, ready};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use weft_access::Acl;
 use weft_agent_link::connection::{ConnectionState, Servers};
 use weft_agent_link::forward::{Destination, Forwarder};
-use weft_agent_link::message::{Hello, PROTOCOL};
+use weft_agent_link::introduction::Introduction;
 use weft_api::{Limits, PlainText};
 use weft_membership::{agent_tls, coordinates, node};
 use weft_model::catalog::Node;
@@ -26,7 +27,7 @@ use super::machine::Machine;
 use super::registration_files::RegistrationFiles;
 use super::state_syncer::StateSyncer;
 use super::sync_progress::{SyncProgress, SyncWaiter};
-use super::{data_dir, heartbeat, xds};
+use super::{clone_identity, data_dir, heartbeat, xds};
 use crate::common::{self, Common, Serving};
 use crate::definitions;
 use crate::departure::Departure;
@@ -49,6 +50,7 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// The parts that only a client agent has.
 pub(crate) struct ClientAgent {
     cluster: ClientCluster,
+    data_dir: Option<PathBuf>,
     _lock: Option<File>,
 }
 
@@ -64,15 +66,18 @@ impl ClientAgent {
             let lock = dir.map(|dir| data_dir::acquire(dir, own.datacenter.as_str())).transpose()?;
             let node = node::describe(&for_disk, node::id(own, dir)?, crate::full_version());
             let (local, writer) = LocalStateWriter::open(&node, RegistrationFiles::open(dir)?, saved_tokens)?;
-            anyhow::Ok((lock, Arc::new(node), local, writer))
+
+            let is_clone = dir.is_some_and(|dir| clone_identity::is_marked(dir, &node.id));
+            anyhow::Ok((lock, Arc::new(node), is_clone, local, writer))
         });
-        let (lock, node, local, writer) = loaded.await??;
+        let (lock, node, is_clone, local, writer) = loaded.await??;
         let store = Arc::clone(&local.store);
         let mut tasks = Tasks::default();
         tasks.spawn("local state", writer.run());
 
         let acl = Acl::new(config)?;
-        let servers = servers(config, &node, &acl, &tokens, &mut tasks).await?;
+        let introduction = introduction(&node, acl.clone(), is_clone);
+        let servers = servers(config, &node, Arc::clone(&introduction), &acl, &tokens, &mut tasks).await?;
         acl.resolve_with(Arc::new(servers.clone()));
         let departure = Departure::default();
         let cluster = ClientCluster { servers: servers.clone(), acl: acl.clone(), departure: departure.clone() };
@@ -93,7 +98,7 @@ impl ClientAgent {
         let sync =
             StateSyncer { local, progress, node, servers: servers.clone(), tokens, acl: acl.clone(), output_every };
         let sweeps = vec![sweeps::of(&host.mesh, |mesh| mesh.sweep()), sweeps::of(&common.log, Logging::sweep)];
-        let heartbeats = heartbeat::run(servers.clone(), common.log.clone());
+        let heartbeats = heartbeat::run(servers.clone(), introduction, common.log.clone());
         tasks.start([
             always("health checks", runner.with_remote_health(Arc::new(others)).run()),
             when(!is_registered, "definitions", definitions::register_later(common.clone())),
@@ -123,7 +128,10 @@ impl ClientAgent {
                 None => listeners::http(listener, PlainText, router, streams, stop).boxed(),
             }
         });
-        Ok((common.serve(listeners, addresses, host, rest, grpc, tasks), Self { cluster, _lock: lock }))
+        Ok((
+            common.serve(listeners, addresses, host, rest, grpc, tasks),
+            Self { cluster, data_dir: config.data_dir.clone(), _lock: lock },
+        ))
     }
 
     pub(crate) fn departure(&self) -> &Departure {
@@ -146,16 +154,27 @@ impl ClientAgent {
     /// Returns the reason.
     pub(crate) async fn refused(&self) -> String {
         let mut state = self.cluster.servers.connection_state();
+        // The first refusal since the last connection, and the time at which the agent gives up.
+        let mut refusal: Option<(String, Instant)> = None;
         loop {
-            let found = state.wait_for(|state| matches!(state, ConnectionState::Refused { .. })).await;
-            let Ok(ConnectionState::Refused { why, lasting }) = found.as_deref().cloned() else {
-                return pending().await;
-            };
-            drop(found);
-            let until = Instant::now() + if lasting { Duration::ZERO } else { PATIENCE };
-            let connected = state.wait_for(|state| matches!(state, ConnectionState::Connected(_)));
-            if timeout_at(until, connected).await.is_err() {
-                return why;
+            let current = state.borrow_and_update().clone();
+            match current {
+                ConnectionState::Clone { why } => {
+                    return clone_identity::mark(self.data_dir.as_deref(), &self.cluster.servers.node().id, &why);
+                }
+                ConnectionState::Refused { why, lasting: true } => return why,
+                ConnectionState::Refused { why, lasting: false } => {
+                    refusal.get_or_insert((why, Instant::now() + PATIENCE));
+                }
+                ConnectionState::Connected(_) => refusal = None,
+                ConnectionState::Looking => {}
+            }
+
+            // The sender lives as long as `self`.
+            match &refusal {
+                Some((why, until)) if timeout_at(*until, state.changed()).await.is_err() => return why.clone(),
+                Some(_) => {}
+                None => drop(state.changed().await),
             }
         }
     }
@@ -166,17 +185,23 @@ impl ClientAgent {
     }
 }
 
+fn introduction(node: &Node, acl: Acl, is_clone: bool) -> Arc<Introduction> {
+    let mut introduction = Introduction::new(node.clone(), crate::VERSION, move || acl.agent_token());
+    introduction.is_clone = is_clone;
+    Arc::new(introduction)
+}
+
 /// The agent's connection to the servers. Starts the task that renews its credentials.
 async fn servers(
     config: &Config,
     node: &Arc<Node>,
+    introduction: Arc<Introduction>,
     acl: &Acl,
     tokens: &Tokens,
     tasks: &mut Tasks,
 ) -> anyhow::Result<Servers> {
-    let hello = Arc::new(Hello { protocol: PROTOCOL, node: Node::clone(node), version: crate::VERSION.to_owned() });
     let seeds = config.cluster.retry_join.iter().cloned().collect();
-    let servers_with = |tls| Servers::new(tls, hello, Arc::clone(node), seeds, Some("any server".to_owned()));
+    let servers_with = |tls| Servers::new(tls, introduction, Arc::clone(node), seeds, Some("any server".to_owned()));
 
     if let Some(machine) = &config.machine {
         let mut machine = Machine::open(config, machine, acl, tokens.clone()).await?;

@@ -46,7 +46,7 @@ impl Cluster for ClientCluster {
     fn stats(&self) -> BTreeMap<String, BTreeMap<String, String>> {
         let server = match &*self.servers.connection_state().borrow() {
             ConnectionState::Connected(address) => address.clone(),
-            ConnectionState::Looking | ConnectionState::Refused { .. } => String::new(),
+            ConnectionState::Looking | ConnectionState::Refused { .. } | ConnectionState::Clone { .. } => String::new(),
         };
         let consul = [
             ("server", "false".to_owned()),
@@ -139,7 +139,7 @@ impl ClientCluster {
     /// reached: the leader then marks the node as failed soon.
     async fn depart(&self) {
         self.departure.begin();
-        let beat = Heartbeat { node: self.servers.node().name.clone() };
+        let beat = Heartbeat { node: self.servers.node().name.clone(), process: None };
         if let Err(error) = self.servers.ask(LEAVE, &beat, &self.acl.agent_token(), LEAVE_MAX).await {
             tracing::warn!("cannot deregister this agent's node: {error}");
         }

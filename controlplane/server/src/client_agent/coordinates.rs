@@ -14,7 +14,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(3);
 
 impl CoordinateCatalog for ClientCluster {
     async fn coordinates(&self, node: &NodeName) -> Option<Coordinates> {
-        let beat = Heartbeat { node: node.clone() };
+        let beat = Heartbeat { node: node.clone(), process: None };
         let answer = self.servers.ask(COORDINATES, &beat, &self.acl.agent_token(), ANSWER_MAX).await;
         answer.inspect_err(|lost| tracing::debug!(%lost, "cannot read the servers' network coordinates")).ok()
     }

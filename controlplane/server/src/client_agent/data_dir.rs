@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use weft_base::secret_file::{Durability, replace};
 use weft_membership::formation::data_dir_check::{CLIENT_FILE, lock};
 
+pub(super) const LOCK_FILE: &str = "client.lock";
+
 /// Files that only a server's data directory has.
 const SERVER_FILES: [&str; 3] = ["server.json", "raft", "snapshots"];
 
@@ -17,7 +19,7 @@ const SERVER_FILES: [&str; 3] = ["server.json", "raft", "snapshots"];
 /// The directory is in use, not accessible, or belongs to a server or to another datacenter.
 pub(super) fn acquire(dir: &Path, datacenter: &str) -> anyhow::Result<File> {
     inspect(dir, datacenter)?;
-    let locked = lock(dir, "client.lock")?;
+    let locked = lock(dir, LOCK_FILE)?;
 
     let path = dir.join(CLIENT_FILE);
     if !path.exists() {

@@ -1,10 +1,12 @@
 //! Sends heartbeats to the server. Its answers list the addresses of all servers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use weft_agent_link::connection::Servers;
-use weft_agent_link::message::{HEARTBEAT, Heartbeat};
+use weft_agent_link::introduction::Introduction;
+use weft_agent_link::message::HEARTBEAT;
 use weft_model::secret::Secret;
 
 use crate::log::Logging;
@@ -21,9 +23,8 @@ const ANSWER_MAX: Duration = Duration::from_millis(1500);
 const OUT_OF_TOUCH: Duration = Duration::from_secs(3);
 
 /// Sends heartbeats to a server, and switches servers if it fails or loses contact with the leader. Runs forever.
-pub(super) async fn run(servers: Servers, log: Logging) {
+pub(super) async fn run(servers: Servers, introduction: Arc<Introduction>, log: Logging) {
     let mut in_touch = Instant::now();
-    let beat = Heartbeat { node: servers.node().name.clone() };
 
     loop {
         let Ok(connection) = servers.connection().await else {
@@ -31,7 +32,7 @@ pub(super) async fn run(servers: Servers, log: Logging) {
             continue;
         };
 
-        let answer = connection.ask(HEARTBEAT, &beat, &Secret::default(), ANSWER_MAX).await;
+        let answer = connection.ask(HEARTBEAT, &introduction.heartbeat(), &Secret::default(), ANSWER_MAX).await;
         if let Ok(welcome) = &answer {
             servers.update_known(&welcome.servers);
             log.set_limits_files(welcome.limits_log_files);

@@ -12,6 +12,7 @@
 mod anti_entropy;
 mod app;
 mod checks;
+mod clone_identity;
 mod cluster;
 mod coordinates;
 mod data_dir;
@@ -26,5 +27,6 @@ mod tag_override;
 mod xds;
 
 pub(crate) use app::ClientAgent;
+pub use clone_identity::{JoinMethod, reset_identity};
 pub(crate) use data_dir::inspect as inspect_data_dir;
 pub(crate) use registration_files::saved_services;

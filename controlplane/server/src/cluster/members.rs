@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use weft_host::{Member, MemberStatus};
+use weft_membership::clones::{self, Clones};
 use weft_membership::node::{CONSUL_VERSION_META, SERVER_SERVICE};
 use weft_model::catalog::Node;
 use weft_model::health::{CheckStatus, SERF_HEALTH};
@@ -13,6 +14,16 @@ use weft_state::StateView;
 pub(crate) fn of(view: &StateView<'_>) -> Vec<Member> {
     let nodes = view.nodes();
     nodes.iter().filter_map(|node| member(view, &node.value)).collect()
+}
+
+/// Adds the addresses of refused clones to the tags of their originals.
+pub(super) fn tag_clones(members: &mut [Member], clones: &Clones) {
+    for member in members {
+        let addresses = member.tags.get("id").map(|id| clones.addresses(id)).unwrap_or_default();
+        if !addresses.is_empty() {
+            member.tags.insert(clones::MEMBER_TAG.to_owned(), addresses.join(" "));
+        }
+    }
 }
 
 /// Describes a node as Consul describes a gossip member. Returns `None` if it has no `serfHealth` check.

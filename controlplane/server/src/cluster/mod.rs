@@ -21,6 +21,7 @@ use weft_host::{
     RaftStats, ReadFrom, SealKey, ServerCluster,
 };
 use weft_membership::agent_tls::DatacenterTls;
+use weft_membership::clones::Clones;
 use weft_membership::formation::Formation;
 use weft_membership::node;
 use weft_model::acl::GroupTicket;
@@ -52,6 +53,7 @@ pub(crate) struct LocalCluster {
     pub(crate) store: Arc<Store>,
     pub(crate) node: Arc<Node>,
     pub(crate) formation: Formation,
+    pub(crate) clones: Clones,
     pub(crate) expect: u32,
     pub(crate) departure: Departure,
     pub(crate) seal_keys: Vec<SealKey>,
@@ -95,7 +97,9 @@ impl Cluster for LocalCluster {
     }
 
     fn members(&self) -> Vec<Member> {
-        members::of(&StateView::new(&self.store.current()))
+        let mut members = members::of(&StateView::new(&self.store.current()));
+        members::tag_clones(&mut members, &self.clones);
+        members
     }
 
     fn join(&self, address: String) -> BoxFuture<'_, Result<(), ClusterError>> {

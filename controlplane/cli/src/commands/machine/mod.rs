@@ -1,6 +1,7 @@
 //! `weft machine`.
 
 mod group;
+mod reset;
 
 use std::collections::BTreeMap;
 
@@ -30,6 +31,7 @@ pub(crate) enum Machine {
     Revoke(group::Revoke),
     Resume(group::Resume),
     Prune(group::Prune),
+    Reset(reset::Reset),
 }
 
 /// Create a token with which a machine joins once as a client agent, or a reusable one for a group
@@ -112,6 +114,7 @@ impl Machine {
             Self::Revoke(revoke) => revoke.run(env).await,
             Self::Resume(resume) => resume.run(env).await,
             Self::Prune(prune) => prune.run(env).await,
+            Self::Reset(reset) => reset.run(),
             Self::List(query) => {
                 query.print(env, MACHINES, "Error listing machines", |rows: &Vec<_>| table(rows)).await
             }

@@ -12,6 +12,7 @@ use weft_api::wire::operator::StateAnswer;
 use weft_api::wire::peering::{PeeringRow, PeeringState};
 use weft_api::wire::prove::{ProofResult, ProofsRow};
 use weft_api::wire::topology::{ServiceRow, Topology};
+use weft_membership::clones;
 use weft_model::ServiceName;
 use weft_policy::diagnosis::quoted;
 use weft_policy::lint::{Code, Severity};
@@ -139,7 +140,19 @@ pub(super) fn agents(members: &[Member]) -> Option<Part> {
     }
 
     let lost = Vec::from_iter(clients.iter().filter(|member| member.status != ALIVE).map(|member| member.name.clone()));
-    Some(Part::counting(clients.len(), "client agents connected", &lost, "weft members"))
+    let part = Part::counting(clients.len(), "client agents connected", &lost, "weft members");
+
+    let cloned = Vec::from_iter(clients.into_iter().filter_map(describe_clones));
+    if cloned.is_empty() {
+        return Some(part);
+    }
+    let summary = format!("{}; {}", part.summary, abbreviated(&cloned));
+    Some(Part::new(State::Failing, summary).then("weft machine reset --help"))
+}
+
+fn describe_clones(member: &Member) -> Option<String> {
+    let addresses = Vec::from_iter(member.tags.get(clones::MEMBER_TAG)?.split(' ').map(str::to_owned));
+    Some(format!("{} at {} has a refused clone at {}", member.name, member.addr, abbreviated(&addresses)))
 }
 
 /// Names the services that need attention. `edges` are the calls of the last minute, and `newest` those of its last seconds.
