@@ -595,3 +595,19 @@ async fn a_prepared_query_begins_with_the_instance_at_the_stated_address() {
         assert_eq!(reply.unwrap().json()["Nodes"][0]["Node"]["Address"], *address);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_leaves_a_leader_that_has_lost_its_quorum() {
+    let mut cluster = Cluster::formed(3).await;
+    let agent = cluster.agent(1).await;
+    let leader = cluster.leader(0).await;
+    for follower in [1, 2] {
+        cluster.servers[(leader + follower) % 3].kill();
+    }
+
+    until_ok("the agent looks for another server", Duration::from_secs(30), async || {
+        let log = agent.log();
+        if log.contains("the server has lost contact to the leader") { Ok(()) } else { Err(log) }
+    })
+    .await;
+}

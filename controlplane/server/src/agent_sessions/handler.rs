@@ -92,7 +92,8 @@ impl AgentHandler {
         let addresses = members.map(|member| member.server.address).filter(|address| !address.is_empty());
         Welcome {
             servers: addresses.collect::<BTreeSet<_>>(),
-            in_touch: self.last_seen.has_leader_contact(IN_TOUCH),
+            // A leader that has lost its quorum still takes reports, while the majority may have another one.
+            in_touch: self.last_seen.has_leader_contact(IN_TOUCH) && self.raft.contact().known_leader,
             limits_log_files: StateView::untracked(&self.store.current()).resolve(&LIMIT_LOG_FILES).value,
         }
     }
