@@ -1,8 +1,11 @@
 //! A primary that is rebuilt from its snapshot, and the answers to mistakes. `docs/book/lost-datacenter.md` runs under calls.
 
 use serde_json::{Value, json};
+use weft_testkit::{Cluster, run};
 
-use super::{ACLS, DEFAULTS, datacenter, defaults, federation, names, ok, send, status, until, until_problem, weft};
+use super::{
+    ACLS, DEFAULTS, datacenter, defaults, federation, names, ok, reachable, send, status, until, until_problem, weft,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_rebuilt_primary_takes_its_place_and_a_copy_does_not() {
@@ -59,4 +62,35 @@ async fn mistakes_are_answered_with_their_fix() {
         assert!(status == 400 && text.contains(fix), "{path}: {status} {text}");
     }
     assert!(weft(dc2, "datacenter join --dry-run").await.unwrap_err().contains("with the primary dc2"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_learns_the_servers_of_a_primary_that_was_recovered_from_a_lagging_log() {
+    let primary = "primary_datacenter = \"dc1\"";
+    let mut cluster = Cluster::configured(3, primary);
+    cluster.wait_formed().await;
+    cluster.add(datacenter(&cluster, 9, "dc2", primary));
+    let [survivor, lost, added] = [1, 2, 4].map(|number| format!("{}:8300", cluster.address(number)));
+    until(&cluster.servers[3], "/v1/weft/datacenters", |all| all.to_string().contains(&lost)).await;
+    until(&cluster.servers[0], "/v1/weft/datacenters", |all| reachable(all) == 1).await;
+
+    // The secondary gets a description with an index that the survivor has not reached.
+    cluster.servers[0].terminate().await;
+    for _ in 0..100 {
+        cluster.servers[1].put("/v1/kv/lost", "1").await;
+    }
+    cluster.add(cluster.setup(4));
+    until(&cluster.servers[3], "/v1/weft/datacenters", |all| all.to_string().contains(&added)).await;
+
+    for server in [1, 2, 4] {
+        cluster.servers[server].kill();
+    }
+    let dir = cluster.servers[0].setup.data_dir.display().to_string();
+    assert_eq!(run(&["operator", "raft", "recover", "--data-dir", &dir]).await.code, 0);
+    cluster.servers[0].restart();
+
+    let has_only_survivor = |all: &Value| all.to_string().contains(&survivor) && !all.to_string().contains(&lost);
+    until(&cluster.servers[3], "/v1/weft/datacenters", has_only_survivor).await;
+    cluster.servers[0].put("/v1/config", &defaults("since", "http").to_string()).await;
+    until(&cluster.servers[3], DEFAULTS, |entries| names(entries) == ["since"]).await;
 }

@@ -88,7 +88,7 @@ impl Registry {
             gateways,
             roots: self.tls.roots(),
             primary,
-            index: state.index(),
+            index: self.description_index(state.index()),
             rebuilt: state.rebuilt_at(),
         };
 
@@ -102,6 +102,16 @@ impl Registry {
             at: weft_host::now(),
             revived: state.revived().len(),
         })
+    }
+
+    /// The number by which other datacenters tell the newer of two descriptions. A recovery can move the log index
+    /// backwards, so the leader of a recovered cluster uses the time in microseconds, which exceeds any index.
+    fn description_index(&self, log_index: u64) -> u64 {
+        let was_recovered = !self.formation.status().incarnation.is_empty();
+        if was_recovered && self.raft.leads() && self.raft.contact().known_leader {
+            return u64::try_from(weft_host::now().0 / 1000).unwrap_or(log_index);
+        }
+        log_index
     }
 
     /// The WAN addresses of all servers. They change with the catalog's list of servers.

@@ -281,10 +281,12 @@ impl Datacenters {
         proposed.map(drop).map_err(|error| error.to_string())
     }
 
-    /// The request ID with which other datacenters repeat the cut at a log index of this cluster.
+    /// The request ID with which other datacenters repeat the cut at a log index of this cluster. After a recovery,
+    /// an index may be used again.
     fn cut_id(&self, index: u64) -> Uuid {
-        let cluster = self.registry().formation.status().cluster.unwrap_or_default();
-        let digest = Sha256::digest(format!("cut {index} of {cluster}"));
+        let status = self.registry().formation.status();
+        let cluster = status.cluster.unwrap_or_default();
+        let digest = Sha256::digest(format!("cut {index} of {cluster}{}", status.incarnation));
         Uuid::from_bytes(std::array::from_fn(|at| digest[at]))
     }
 }
