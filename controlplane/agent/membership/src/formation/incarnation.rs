@@ -37,6 +37,8 @@ pub(super) fn id(incarnation: Option<&Incarnation>) -> &str {
 pub(super) struct Circumstances {
     /// The operator has run `weft operator raft recover` here.
     pub(super) is_recovering: bool,
+    /// The server has not served any request since its start.
+    pub(super) is_deciding: bool,
     /// The server was started with `--rejoin-as-new`, and has had no leader since.
     pub(super) wants_to_rejoin: bool,
     /// The server has had no leader for longer than any election takes.
@@ -93,7 +95,7 @@ pub(super) fn react(ours: &Hello, theirs: &Hello, circumstances: Circumstances) 
     if circumstances.wants_to_rejoin {
         return Reaction::Follow;
     }
-    if circumstances.is_recovering || circumstances.has_lost_quorum || rank(theirs) > rank(ours) {
+    if circumstances.is_deciding || circumstances.has_lost_quorum || rank(theirs) > rank(ours) {
         return Reaction::Stop(Objection::Rival);
     }
     Reaction::Stay
@@ -156,6 +158,16 @@ mod tests {
     fn nobody_follows_a_server_that_is_still_copying_the_log() {
         let copying = Hello { log_end: Some(LogEnd { term: 1, index: 5 }), ..recovered(1, 1, Leadership::New) };
         assert_eq!(react(&survivor(2, 3, 22), &copying, Circumstances::default()), Reaction::Stay);
+    }
+
+    #[test]
+    fn a_rival_that_is_starting_gives_way_to_one_that_has_just_been_recovered() {
+        let starting = recovered(1, 1, Leadership::None);
+        let running = recovered(2, 1, Leadership::New);
+        let deciding = Circumstances { is_deciding: true, ..Circumstances::default() };
+
+        assert_eq!(react(&starting, &running, deciding), Reaction::Stop(Objection::Rival));
+        assert_eq!(react(&running, &starting, Circumstances::default()), Reaction::Stay);
     }
 
     #[test]

@@ -48,6 +48,12 @@ impl Survivor {
         set_aside::latest(&self.dir)
     }
 
+    /// Whether both servers have been through the same recoveries. Otherwise each may have writes that the other lacks.
+    #[must_use]
+    pub fn has_incarnation_of(&self, other: &Self) -> bool {
+        self.identity.incarnation == other.identity.incarnation
+    }
+
     /// See [`request_recovery`].
     ///
     /// # Errors

@@ -112,21 +112,19 @@ impl Machine {
             LeaderHistory::Until(until) => until,
             LeaderHistory::Since(_) => now,
         };
+        // The only voter leads from its start, so it counts as starting until it has asked the others.
+        let is_starting = matches!(self.leader, LeaderHistory::Never) || self.is_deciding();
         Circumstances {
             is_recovering: self.identity.recovery.is_some(),
-            wants_to_rejoin: self.wants_to_rejoin(),
+            is_deciding: self.is_deciding(),
+            wants_to_rejoin: self.local.rejoins_as_new && is_starting,
             has_lost_quorum: now >= leaderless_since + QUORUM_LOST_AFTER,
         }
     }
 
-    /// The only voter leads from its start, so it counts as starting until it has asked the others.
-    fn wants_to_rejoin(&self) -> bool {
-        self.local.rejoins_as_new && (matches!(self.leader, LeaderHistory::Never) || self.is_deciding())
-    }
-
     /// A server that is ready to give way reports no leader, so that a rival does not give way too.
     pub(super) fn leadership(&self, now: Duration) -> Leadership {
-        if self.wants_to_rejoin() { Leadership::None } else { self.leader.leadership(now) }
+        if self.is_deciding() { Leadership::None } else { self.leader.leadership(now) }
     }
 
     fn prepare_to_follow(&mut self, member: &Hello) {

@@ -81,6 +81,9 @@ impl Recover {
         if let Some(why) = &survivor.identity.refused {
             output::print(&format!("Note: {why}."))?;
         }
+        if survivor.identity.awaits_recovery() {
+            output::print("A recovery is already prepared on this server.")?;
+        }
         if self.compare.is_empty() {
             return output::finish(RULE);
         }
@@ -95,6 +98,12 @@ impl Recover {
             output::print(&format!("The log in {} ends at {}.", dir.display(), other.log.log_end))?;
             if let Some(index) = other.log.missing_entry {
                 output::print(&format!("It lacks the entry {index}, which is at most one write."))?;
+            }
+            if !other.has_incarnation_of(survivor) {
+                output::print(
+                    "Warning: an earlier recovery has separated that log from this server's, so each may have \
+                     acknowledged writes that the other lacks.",
+                )?;
             }
             if other.log.log_end > best.0 {
                 best = (other.log.log_end, dir);
