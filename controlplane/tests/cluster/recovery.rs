@@ -35,6 +35,9 @@ async fn the_last_of_three_servers_recovers_alone_and_others_join() {
     until_ok("the server answers", Duration::from_secs(20), async || survivor.ask("/v1/kv/?keys&stale").await).await;
     let reply = survivor.try_send("PUT", "/v1/kv/b", "2").await.unwrap();
     assert_eq!(reply.status, 500, "{}", reply.text());
+    assert_eq!(survivor.get("/v1/status/leader").await, "");
+    let status = run(&["status", "--http-addr", &survivor.setup.http_address()]).await.stdout;
+    assert!(status.contains("there is no leader"), "{status}");
     survivor.terminate().await;
     let (code, output) = recover(survivor, &["stranger"]).await;
     assert!(code == 1 && output.contains("\"stranger\" is not one of these servers"), "{output}");

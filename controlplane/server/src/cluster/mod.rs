@@ -64,7 +64,7 @@ pub(crate) struct LocalCluster {
 
 impl Cluster for LocalCluster {
     fn leader(&self) -> Option<String> {
-        self.raft.status().leader_address
+        if self.raft.contact().known_leader { self.raft.status().leader_address } else { None }
     }
 
     fn peers(&self) -> Vec<String> {
