@@ -254,6 +254,7 @@ impl Servers {
 
     async fn connect_to_any(self) -> Result<Arc<Connection>, RequestError> {
         let mut error = RequestError::Unreachable("no address is known, set --retry-join".to_owned());
+        let mut reasons = BTreeSet::new();
         for address in self.candidates() {
             match self.connect(&address).await {
                 Ok(connection) => {
@@ -272,9 +273,17 @@ impl Servers {
                 }
                 Err(why) => {
                     tracing::debug!(server = address, %why, "cannot connect to a server");
+                    if let RequestError::Unreachable(reason) = &why {
+                        reasons.insert(reason.clone());
+                    }
                     error = more_informative(error, why);
                 }
             }
+        }
+
+        // A dead server must not hide why a live one has refused this agent's certificate.
+        if matches!(error, RequestError::Unreachable(_)) && reasons.len() > 1 {
+            error = RequestError::Unreachable(Vec::from_iter(reasons).join("; "));
         }
         self.report_failure(&error);
         *self.0.failure.lock() = Some(error.clone());

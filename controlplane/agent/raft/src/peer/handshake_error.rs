@@ -74,8 +74,9 @@ fn distrust(cause: &Error, remedy: &str) -> Option<String> {
              --datacenter, --retry-join and cert_file"
         }
         AlertDescription::CertificateRevoked => {
-            "the server does not know this machine: if it was removed or replaced, restart this agent with a new token \
-             from `weft machine token`; if the servers were rebuilt, restore their snapshot"
+            "the server does not know this machine: if it was removed or replaced, or a recovery has lost its join, \
+             restart this agent with a new token from `weft machine token`; if the servers were rebuilt, restore their \
+             snapshot"
         }
         AlertDescription::CertificateRequired => "the other end requires a certificate from this server",
         AlertDescription::UnsupportedCertificate => {
