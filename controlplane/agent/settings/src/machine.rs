@@ -19,6 +19,9 @@ pub const CREDENTIALS_FILE: &str = "machine.json";
 /// The credentials of a join whose outcome is not known yet. With them, the agent can ask again after a crash.
 pub const PENDING_FILE: &str = "machine.pending.json";
 
+const CLONE_ADVICE: &str =
+    ", or, if this machine is a clone, give it an identity of its own with `weft machine reset --data-dir DIR`";
+
 /// The default of `join_token_file`, in a configuration directory.
 const TOKEN_FILE: &str = "join.token";
 
@@ -137,7 +140,7 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
     if let Some(other) = token_membership.filter(|other| (&other.node, &other.datacenter) != (node, datacenter)) {
         faults.say(format!(
             "join_token_file: the token is for {} in {}, but the data directory belongs to {node} in {datacenter}: \
-             remove the token, or use an empty --data-dir",
+             remove the token{CLONE_ADVICE}",
             other.node, other.datacenter
         ));
     }
@@ -146,7 +149,8 @@ pub(super) fn settings(draft: &mut Draft, source: &Flags, faults: &mut Faults) -
         [("node_name", &mut draft.node_name, node.as_str()), ("datacenter", &mut draft.datacenter, datacenter.as_str())]
     {
         if let Some(other) = setting.replace(wanted.to_owned()).filter(|set| !set.eq_ignore_ascii_case(wanted)) {
-            faults.say(format!("{key}: {other:?}: the join token is for {wanted:?}: remove this setting"));
+            let advice = if saved.is_some() { CLONE_ADVICE } else { "" };
+            faults.say(format!("{key}: {other:?}: the join token is for {wanted:?}: remove this setting{advice}"));
         }
     }
 

@@ -27,8 +27,9 @@ impl Reset {
         output::print("This machine gets a new identity when its agent starts.")?;
         output::finish(match method {
             JoinMethod::Token => {
-                "It must join again. A group's token still works; otherwise create one with `weft machine token --for \
-                 NODE`. Then start the agent, and restart the proxies."
+                "It must join again, under a name of its own. A group's token still works. Otherwise replace the file \
+                 join.token with the output of `weft machine token --for NEW-NAME --service SERVICE`, naming each of its \
+                 services. Then start the agent, and restart the proxies."
             }
             JoinMethod::Configuration => {
                 "Give it a host name or node_name of its own, and remove node_id if the configuration sets it. Then start \
