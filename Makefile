@@ -141,7 +141,7 @@ upgrades: setup ## test rolling upgrades from each released commit, downgrades, 
 	@$(ENV); debug=$$CARGO_TARGET_DIR/debug; commits="$(or $(FROM),$$(scripts/releases.sh))"; for commit in $$commits; do \
 	    WEFT_RELEASED=$$(WEFT_RELEASED= scripts/released.sh $$commit); export WEFT_RELEASED; \
 	    WEFT_BIN=$$debug/weft $$debug/weft-jepsen ci --out $$WEFT_CACHE/jepsen --only upgrade $(if $(SEED),--seed $(SEED)); \
-	    scripts/test.sh --test cluster --run-ignored only upgraded_and_adopted; done
+	    scripts/test.sh --test cluster --run-ignored only is_upgraded_and; done
 
 selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judge etcd and Consul right; MUTANTS=M1,M4 QUICK=1
 	@$(ENV); WEFT_RELEASED=$$(scripts/released.sh); WEFT_JEPSEN_CONSUL=$$(scripts/consul.sh); \

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, first_call, free_port, pair, run, until_ok,
+    Backend, BackgroundCalls, Cluster, Server, Setup, Sidecar, binary, first_call, free_port, pair, run, until_ok,
 };
 
 use super::upgrading::{old, released, replace, wait_level};
@@ -81,7 +81,7 @@ impl Mesh {
         self.changes += 1;
         let word = format!("nobody-{}", self.changes);
         let path = format!("/v1/connect/intentions/exact?source={word}&destination=api");
-        self.cluster.servers[self.changes % 3].put(&path, r#"{ "Action": "deny" }"#).await;
+        self.cluster.servers[self.changes % self.cluster.servers.len()].put(&path, r#"{ "Action": "deny" }"#).await;
         self.sidecars[0].wait_for(&word).await;
     }
 }
@@ -134,7 +134,12 @@ async fn a_cluster_that_is_upgraded_and_adopted_under_load_has_the_settings_of_a
         mesh.server(server, None).await;
     }
     let too_early = adopt(&mesh.cluster.servers[0]).await;
-    assert!(too_early.code == 1 && too_early.stderr.contains("upgrade all servers"), "{}", too_early.stderr);
+    let release_can_adopt = mesh.cluster.servers[2].ask("/v1/weft/operator/defaults").await.is_ok();
+    if release_can_adopt {
+        assert!(too_early.code == 0 && too_early.stdout.contains("Nothing was written"), "{}", too_early.stderr);
+    } else {
+        assert!(too_early.code == 1 && too_early.stderr.contains("upgrade all servers"), "{}", too_early.stderr);
+    }
 
     mesh.server(2, None).await;
     for agent in [0, 1] {
@@ -158,4 +163,44 @@ async fn a_cluster_that_is_upgraded_and_adopted_under_load_has_the_settings_of_a
 async fn settings(server: &Server) -> Vec<(Value, Value)> {
     let answer = server.get("/v1/weft/operator/defaults").await;
     answer["Settings"].as_array().unwrap().iter().map(|row| (row["Key"].clone(), row["Value"].clone())).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the released binary: make upgrades"]
+async fn a_cluster_that_a_release_has_recovered_is_upgraded_and_recovered_again() {
+    let recover = |server: &mut Server, peers: &[&str]| {
+        let mut command = std::process::Command::new(server.setup.binary.clone().unwrap_or_else(binary));
+        command.args(["operator", "raft", "recover", "--data-dir"]).arg(&server.setup.data_dir).args(peers);
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+
+    let mut mesh = Mesh::of_release().await;
+    let background = BackgroundCalls::http(mesh.upstream);
+    mesh.cluster.servers[0].put("/v1/kv/a", "1").await;
+    mesh.cluster.servers.iter_mut().for_each(Server::kill);
+    mesh.cluster.servers.truncate(2);
+
+    let survivors = &mut mesh.cluster.servers;
+    survivors.iter_mut().for_each(|server| recover(server, &["--peer", "n1", "--peer", "n2"]));
+    survivors.iter_mut().for_each(Server::restart);
+    survivors[0].put("/v1/kv/b", "2").await;
+
+    for server in survivors.iter_mut() {
+        server.terminate().await;
+        server.setup.binary = None;
+        server.restart();
+        server.put("/v1/kv/c", "3").await;
+    }
+    mesh.check_push().await;
+
+    mesh.cluster.servers.iter_mut().for_each(Server::kill);
+    mesh.cluster.servers.truncate(1);
+    let last = &mut mesh.cluster.servers[0];
+    recover(last, &[]);
+    last.restart();
+    assert_eq!(last.get("/v1/kv/?keys").await, json!(["a", "b", "c"]));
+
+    mesh.check_push().await;
+    background.end_after(100).await.assert_none_failed();
 }
