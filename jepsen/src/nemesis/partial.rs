@@ -53,8 +53,12 @@ impl Partial {
         let context = run.context.clone();
         let cluster = &context.cluster;
         let mut names = cluster.members();
-        let (Some(leader), 5) = (cluster.leader().await, names.len()) else {
-            run.skip("a partial partition needs five servers and a leader".to_owned());
+        if names.len() != 5 {
+            run.skip("a partial partition needs five servers".to_owned());
+            return Ok(());
+        }
+        let Some(leader) = cluster.leader().await else {
+            run.skip("a partial partition needs a leader".to_owned());
             return Ok(());
         };
         if !run.claim("network") || !run.claim(&leader) {

@@ -237,5 +237,11 @@ fn shuffled(world: &mut World, machines: &[u64]) -> Vec<u64> {
 }
 
 fn some_of(world: &mut World, machines: &[u64]) -> Vec<u64> {
-    machines.iter().copied().filter(|_| world.rng.random_bool(0.5)).collect()
+    let mut chosen = Vec::new();
+    for machine in machines {
+        if world.rng.random_bool(0.5) {
+            chosen.push(*machine);
+        }
+    }
+    chosen
 }
