@@ -1,0 +1,293 @@
+//! Ends the overload of an application whose capacity is unknown.
+//!
+//! An application works through its queue in order, even for callers who have left. So the limiter moves that queue into
+//! the sidecar, where callers take turns and abandoned requests disappear. That costs no throughput. A request is only
+//! shed if its caller would give up before the response.
+//!
+//! As in TCP, the limit is a window: the number of requests that were sent after the newest answered one. Long polls,
+//! streams and abandoned requests leave the window as soon as later requests overtake them.
+
+mod onset;
+mod patience;
+mod queues;
+mod window;
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::time::Duration;
+
+use self::onset::{Onset, Pace};
+use self::patience::{Patience, TOLERANCE};
+use self::queues::Queues;
+use self::window::Window;
+
+/// How often [`Limiter::poll`] has to be called while requests are held.
+pub const POLL_EVERY: Duration = Duration::from_millis(50);
+
+/// No request is held for longer, and no more requests are held. The others go to the application.
+pub const HOLD_MAX: Duration = Duration::from_secs(20);
+const HELD_MAX: usize = 10_000;
+
+/// An application that answers within this time has no queue that matters.
+pub const QUICK: Duration = Duration::from_millis(50);
+
+/// The fewest unanswered requests that count as a queue.
+const BACKLOG_MIN: u64 = 6;
+
+/// The limit ends when no request had to be held for this time.
+const CALM_AFTER: Duration = Duration::from_secs(2);
+
+/// An application has stalled if this many requests in a row were abandoned after the same time, up to this limit.
+const STALL_REQUESTS: u32 = 8;
+const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(16);
+
+/// The least time between two requests that pass a full window.
+const TRICKLE_MIN: Duration = Duration::from_millis(100);
+
+/// Identifies a calling service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CallerId(u64);
+
+impl CallerId {
+    #[must_use]
+    pub fn of(identity: &str) -> Self {
+        let mut hasher = DefaultHasher::new();
+        identity.hash(&mut hasher);
+        Self(hasher.finish())
+    }
+}
+
+/// A request that the application has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket {
+    number: u64,
+    /// The requests in the window before this one.
+    ahead: u64,
+    caller: CallerId,
+    arrived: Duration,
+    sent: Duration,
+}
+
+/// A request that waits in the sidecar.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Held {
+    id: u64,
+    caller: CallerId,
+    arrived: Duration,
+}
+
+/// What happens to a new request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Arrival {
+    Admitted(Ticket),
+    /// [`Limiter::poll`] will return its [`Release`].
+    Held(Held),
+}
+
+/// How the wait of a held request ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Release {
+    Admitted(Ticket),
+    Shed,
+}
+
+/// Admits the requests to one application.
+#[derive(Debug, Default)]
+pub struct Limiter {
+    onset: Onset,
+    /// `None` while there is no limit.
+    window: Option<Window>,
+    queues: Queues,
+    /// The numbers of the last admitted request, of the last answered one, and of the last one that has left the window.
+    sent: u64,
+    last_answered: u64,
+    passed: u64,
+    /// The requests that were abandoned since the last response.
+    unanswered: Patience,
+    /// The timeout of the callers, if the limit rests only on abandoned requests.
+    stall: Option<Duration>,
+    /// When the next request may pass a full window.
+    trickle_at: Duration,
+    /// When a request was last answered or abandoned, and last held.
+    ended_at: Duration,
+    held_at: Duration,
+    swept_at: Duration,
+}
+
+impl Limiter {
+    /// Whether requests may be held.
+    #[must_use]
+    pub const fn is_limiting(&self) -> bool {
+        self.window.is_some() || self.queues.len() > 0
+    }
+
+    /// Whether requests may bypass the limiter, until one takes longer than [`QUICK`].
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        !self.is_limiting() && self.unanswered.abandoned == 0 && self.onset.latest.is_some_and(|time| time < QUICK)
+    }
+
+    /// Prepares for requests after some have bypassed the limiter. `usual` is their response time.
+    pub fn resume(&mut self, usual: Option<Duration>) {
+        self.onset.reset();
+        self.onset.unloaded = usual.or(self.onset.unloaded);
+    }
+
+    pub fn arrive(&mut self, caller: CallerId, now: Duration) -> Arrival {
+        self.check_limit(now);
+        let held = self.queues.len();
+        if (held == 0 && self.has_room(now)) || held >= HELD_MAX {
+            return Arrival::Admitted(self.admit(caller, now, now));
+        }
+
+        self.held_at = now;
+        Arrival::Held(self.queues.push(caller, now))
+    }
+
+    /// Records that the application's response has begun.
+    pub fn answered(&mut self, ticket: &Ticket, now: Duration) {
+        let took = now.saturating_sub(ticket.sent);
+        self.unanswered = Patience::default();
+        self.stall = None;
+        self.ended_at = now;
+        if let Some(patience) = self.queues.patience_of(ticket.caller, now) {
+            patience.note_wait(now.saturating_sub(ticket.arrived), now);
+        }
+
+        // One response may have bypassed the application's queue, so it takes two to move the window.
+        self.passed = self.passed.max(ticket.number.min(self.last_answered));
+        self.last_answered = ticket.number;
+
+        let Some(window) = &mut self.window else {
+            if let Some(pace) = self.onset.add(took, now)
+                && self.sent - self.passed >= BACKLOG_MIN
+            {
+                self.limit(pace, now);
+            }
+            return;
+        };
+
+        if ticket.number > self.passed + window.size() {
+            // This request has overtaken a whole window. The next one shows whether the queue is gone.
+            self.trickle_at = now;
+        } else if window.add(ticket, took) {
+            window.resize(&mut self.onset, self.queues.shortest_timeout(now), self.sent);
+        }
+    }
+
+    /// Records that the application has refused or reset the connection. It then has no queue, and the held requests should
+    /// get to other instances.
+    pub fn failed(&mut self, ticket: &Ticket) {
+        self.passed = self.passed.max(ticket.number);
+    }
+
+    /// Records that the caller of an admitted request has left.
+    pub fn abandoned(&mut self, ticket: &Ticket, now: Duration) {
+        self.note_abandoned(ticket.caller, ticket.arrived, now);
+
+        // The queue may be so long that no caller waits for its response, as after a pause of the application.
+        if self.window.is_none()
+            && self.unanswered.abandoned >= STALL_REQUESTS
+            && let Some(timeout) = self.unanswered.timeout(now)
+            && let Some(unloaded) = self.onset.unloaded
+            && (self.onset.target()..STALL_TIMEOUT_MAX).contains(&timeout)
+            && self.queues.timeout(ticket.caller, now).is_some()
+        {
+            let unloaded = unloaded.max(Duration::from_millis(1));
+            self.limit(Pace { response_time: unloaded, interval: unloaded }, now);
+            self.stall = Some(timeout);
+        }
+    }
+
+    /// Records that the caller of a held request has left.
+    pub fn withdraw(&mut self, held: &Held, now: Duration) {
+        self.queues.remove(held);
+        self.note_abandoned(held.caller, held.arrived, now);
+    }
+
+    /// Returns the held requests whose wait ends now. Call it after each response, and at least [`POLL_EVERY`].
+    pub fn poll(&mut self, now: Duration) -> Vec<(Held, Release)> {
+        let mut released = Vec::new();
+        if self.queues.len() > 0 {
+            self.held_at = now;
+        }
+        self.check_limit(now);
+
+        if self.queues.len() > 0 && now >= self.swept_at + POLL_EVERY / 2 {
+            self.swept_at = now;
+            self.sweep(&mut released, now);
+        }
+        while self.has_room(now)
+            && let Some(held) = self.queues.pop(now)
+        {
+            released.push((held, Release::Admitted(self.admit(held.caller, held.arrived, now))));
+        }
+        released
+    }
+
+    /// Releases the requests for which waiting has become useless, and those that were held for too long.
+    fn sweep(&mut self, released: &mut Vec<(Held, Release)>, now: Duration) {
+        let longest_wait = self.queues.note_waits(now);
+        if self.stall.is_some_and(|timeout| longest_wait > timeout.mul_f64(TOLERANCE)) {
+            // Not all callers give up after that time, so the application may only have long requests.
+            self.lift_limit();
+        }
+
+        if let Some(Window { is_saturated: true, pace, .. }) = self.window {
+            let useful = |timeout: Duration| timeout.saturating_sub(pace.response_time).max(timeout / 4);
+            let useless = self.queues.take_overdue(&|timeout| timeout.map_or(Duration::MAX, useful), now);
+            released.extend(useless.into_iter().map(|held| (held, Release::Shed)));
+        }
+        for held in self.queues.take_overdue(&|_| HOLD_MAX, now) {
+            released.push((held, Release::Admitted(self.admit(held.caller, held.arrived, now))));
+        }
+    }
+
+    fn note_abandoned(&mut self, caller: CallerId, arrived: Duration, now: Duration) {
+        let waited = now.saturating_sub(arrived);
+        self.unanswered.note_abandoned(waited, now);
+        if let Some(patience) = self.queues.patience_of(caller, now) {
+            patience.note_abandoned(waited, now);
+        }
+        if self.queues.timeout(caller, now).is_some() {
+            self.ended_at = now;
+        }
+    }
+
+    fn limit(&mut self, pace: Pace, now: Duration) {
+        self.window = Some(Window::new(pace, self.sent));
+        self.held_at = now;
+        self.trickle_at = now;
+    }
+
+    /// Lifts a limit that is not needed, or that the application's behaviour no longer explains.
+    fn check_limit(&mut self, now: Duration) {
+        let Some(window) = &self.window else { return };
+        let is_calm = self.queues.len() == 0 && now > self.held_at + CALM_AFTER.max(window.pace.response_time);
+        // A saturated application answers all the time, unless its callers leave.
+        let pause_max = window.pace.response_time + self.queues.shortest_timeout(now).unwrap_or(TRICKLE_MIN);
+        if is_calm || now > self.ended_at + pause_max {
+            self.lift_limit();
+        }
+    }
+
+    fn lift_limit(&mut self) {
+        self.window = None;
+        self.stall = None;
+        self.unanswered = Patience::default();
+        self.onset.reset();
+    }
+
+    fn has_room(&self, now: Duration) -> bool {
+        self.window.as_ref().is_none_or(|window| self.sent - self.passed < window.size() || now >= self.trickle_at)
+    }
+
+    fn admit(&mut self, caller: CallerId, arrived: Duration, now: Duration) -> Ticket {
+        if let Some(window) = &self.window {
+            // At an eighth of the application's pace, these requests cannot keep its queue from draining.
+            self.trickle_at = now + (window.pace.interval * 8).max(TRICKLE_MIN);
+        }
+        let ahead = self.sent - self.passed;
+        self.sent += 1;
+        Ticket { number: self.sent, ahead, caller, arrived, sent: now }
+    }
+}

@@ -1,0 +1,49 @@
+//! Learns after what time a caller gives up. A timeout shows as several abandoned requests that have waited about equally
+//! long, and longer than any answered one. Users who cancel at random times do not look like that.
+
+use std::time::Duration;
+
+const ABANDONED_MIN: u32 = 3;
+
+/// Waits that differ by less than this factor count as equal.
+pub(super) const TOLERANCE: f64 = 1.2;
+
+/// How long an observation is used.
+pub(super) const MEMORY: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Patience {
+    longest_wait: Duration,
+    /// The requests that were abandoned after about the longest wait.
+    pub(super) abandoned: u32,
+    observed_at: Duration,
+}
+
+impl Patience {
+    /// Notes that a request has waited this long, whatever its end.
+    pub(super) fn note_wait(&mut self, waited: Duration, now: Duration) {
+        if self.is_outdated(now) || waited > self.longest_wait.mul_f64(TOLERANCE) {
+            *self = Self { longest_wait: waited, abandoned: 0, observed_at: now };
+        }
+    }
+
+    pub(super) fn note_abandoned(&mut self, waited: Duration, now: Duration) {
+        self.note_wait(waited, now);
+        if waited.mul_f64(TOLERANCE) >= self.longest_wait {
+            if self.abandoned == 0 {
+                self.longest_wait = self.longest_wait.max(waited);
+            }
+            self.abandoned = self.abandoned.saturating_add(1);
+            self.observed_at = now;
+        }
+    }
+
+    pub(super) fn is_outdated(&self, now: Duration) -> bool {
+        now > self.observed_at + MEMORY
+    }
+
+    /// The caller's timeout, if it has shown one.
+    pub(super) fn timeout(&self, now: Duration) -> Option<Duration> {
+        (self.abandoned >= ABANDONED_MIN && !self.is_outdated(now)).then_some(self.longest_wait)
+    }
+}

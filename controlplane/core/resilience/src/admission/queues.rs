@@ -1,0 +1,103 @@
+//! The requests that a sidecar holds back. Each caller has a queue, and the callers take turns.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+use super::patience::Patience;
+use super::{CallerId, Held};
+
+/// The most callers whose patience is remembered while they have no held request.
+const CALLERS_MAX: usize = 1024;
+
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    /// No queue is empty. The key of a request is its ID, so the oldest one comes first.
+    by_caller: BTreeMap<CallerId, BTreeMap<u64, Held>>,
+    patience: BTreeMap<CallerId, Patience>,
+    last_served: CallerId,
+    last_id: u64,
+    length: usize,
+}
+
+impl Queues {
+    pub(super) const fn len(&self) -> usize {
+        self.length
+    }
+
+    pub(super) fn push(&mut self, caller: CallerId, now: Duration) -> Held {
+        self.last_id += 1;
+        let held = Held { id: self.last_id, caller, arrived: now };
+        self.by_caller.entry(caller).or_default().insert(held.id, held);
+        self.length += 1;
+        held
+    }
+
+    pub(super) fn remove(&mut self, held: &Held) {
+        let Some(queue) = self.by_caller.get_mut(&held.caller) else { return };
+        if queue.remove(&held.id).is_some() {
+            self.length -= 1;
+        }
+        if queue.is_empty() {
+            self.by_caller.remove(&held.caller);
+        }
+    }
+
+    /// Takes a request of the next caller: its oldest one, or its newest one if its requests time out.
+    pub(super) fn pop(&mut self, now: Duration) -> Option<Held> {
+        let mut later = self.by_caller.range((Excluded(self.last_served), Unbounded));
+        let (caller, queue) = later.next().or(self.by_caller.first_key_value())?;
+        let times_out = self.timeout(*caller, now).is_some();
+        let (_, &held) = if times_out { queue.last_key_value() } else { queue.first_key_value() }?;
+
+        self.last_served = held.caller;
+        self.remove(&held);
+        Some(held)
+    }
+
+    /// Takes the requests that have waited too long. `wait_max` gets the timeout of their caller.
+    pub(super) fn take_overdue(&mut self, wait_max: &dyn Fn(Option<Duration>) -> Duration, now: Duration) -> Vec<Held> {
+        let mut overdue = Vec::new();
+        for (caller, queue) in &self.by_caller {
+            let wait_max = wait_max(self.timeout(*caller, now));
+            overdue.extend(queue.values().take_while(|held| now.saturating_sub(held.arrived) > wait_max));
+        }
+        for held in &overdue {
+            self.remove(held);
+        }
+        overdue
+    }
+
+    /// Notes how long the oldest request of each caller has waited, and returns the longest of these times.
+    pub(super) fn note_waits(&mut self, now: Duration) -> Duration {
+        let mut longest = Duration::ZERO;
+        for (caller, queue) in &self.by_caller {
+            let Some((_, oldest)) = queue.first_key_value() else { continue };
+            let waited = now.saturating_sub(oldest.arrived);
+            longest = longest.max(waited);
+            if let Some(patience) = self.patience.get_mut(caller) {
+                patience.note_wait(waited, now);
+            }
+        }
+        longest
+    }
+
+    /// `None` if too many callers are known.
+    pub(super) fn patience_of(&mut self, caller: CallerId, now: Duration) -> Option<&mut Patience> {
+        if self.patience.len() >= CALLERS_MAX && !self.patience.contains_key(&caller) {
+            self.patience.retain(|_, patience| !patience.is_outdated(now));
+            if self.patience.len() >= CALLERS_MAX {
+                return None;
+            }
+        }
+        Some(self.patience.entry(caller).or_default())
+    }
+
+    pub(super) fn timeout(&self, caller: CallerId, now: Duration) -> Option<Duration> {
+        self.patience.get(&caller)?.timeout(now)
+    }
+
+    pub(super) fn shortest_timeout(&self, now: Duration) -> Option<Duration> {
+        self.patience.values().filter_map(|patience| patience.timeout(now)).min()
+    }
+}

@@ -1,0 +1,357 @@
+//! Judges the instances of one service by the outcomes of one caller's attempts.
+//!
+//! An instance is ejected only while the others do better. A symptom that all instances share ejects none of them: it
+//! belongs to the service, and can start a failover.
+
+mod evidence;
+mod failover;
+mod record;
+mod usual;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use self::evidence::SlowStreak;
+use self::record::{Norm, OF_INSTANCE, OF_SERVICE, Record, SHORT_PAUSE, Sickness};
+use self::usual::UsualTime;
+use crate::Tally;
+use crate::report::{Remedy, SickInstance};
+
+pub use failover::{Condition, choose_target};
+
+/// The shares of failed calls that are normal for any instance, and for a whole service.
+const INSTANCE_FAILURE_SHARE: f64 = 0.02;
+const SERVICE_FAILURE_SHARE: f64 = 0.05;
+
+/// The failure share of the other instances covers about this number of calls.
+const RECENT_CALLS: f64 = 60.0;
+
+/// After the serving instances were overloaded, a slow or flaky instance is kept for this time.
+const NEEDED_FOR: Duration = Duration::from_secs(10);
+
+/// What is wrong with an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Symptom {
+    /// Requests do not reach its application.
+    Unreachable,
+    /// It answers with server errors.
+    Failing,
+    /// It does not answer.
+    Hanging,
+    /// All of its answers take several times as long as usual.
+    Slow,
+}
+
+/// The symptoms that eject an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Criteria {
+    All,
+    /// Failures are left to the outlier detection that the user has configured.
+    ExceptFailures,
+    /// An ejection moves sessions, so the instance must be unreachable, or its callers must have given up. Failures are
+    /// left to outlier detection.
+    Sticky,
+}
+
+/// Which calls an instance gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    Serving,
+    /// It gets calls while fewer than this number wait for it. The number grows with each good response.
+    Probing {
+        waiting_max: u32,
+    },
+    /// It gets calls only if no other instance is left.
+    Ejected,
+}
+
+/// The health of the instances of one service, as one caller sees it.
+#[derive(Clone, Debug)]
+pub struct ServiceHealth {
+    criteria: Criteria,
+    instances: Vec<Instance>,
+    /// The serving instances together.
+    whole: Record,
+    usual: UsualTime,
+    /// The responses that show a queue at the serving instances.
+    strain: SlowStreak,
+    needs_all_until: Duration,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Instance {
+    record: Record,
+    /// Its part of the service's [`RECENT_CALLS`], and the failed ones among them.
+    recent_calls: f64,
+    recent_failures: f64,
+    /// When it has last answered, and how quickly.
+    last_answer: Option<(Duration, Duration)>,
+}
+
+impl Instance {
+    const fn is_serving(&self) -> bool {
+        self.record.sickness.is_none()
+    }
+}
+
+impl ServiceHealth {
+    /// A service without instances.
+    #[must_use]
+    pub fn new(criteria: Criteria) -> Self {
+        Self {
+            criteria,
+            instances: Vec::new(),
+            whole: Record::default(),
+            usual: UsualTime::default(),
+            strain: SlowStreak::default(),
+            needs_all_until: Duration::ZERO,
+        }
+    }
+
+    #[must_use]
+    pub const fn criteria(&self) -> Criteria {
+        self.criteria
+    }
+
+    /// Replaces the list of instances. Each element is the instance's previous position, or `None` for a new instance.
+    pub fn set_instances(&mut self, previous: &[Option<usize>]) {
+        let known = |position: &Option<usize>| self.instances.get((*position)?).copied();
+        self.instances = previous.iter().map(|position| known(position).unwrap_or_default()).collect();
+        if previous.contains(&None) {
+            self.whole.probe_soon();
+        }
+    }
+
+    /// Judges the instances by their tallies, which are in the same order.
+    pub fn update(&mut self, tallies: &[Tally], now: Duration) {
+        let symptoms = self.observe_instances(tallies, now);
+        for (position, symptom) in symptoms {
+            if self.is_outlier(position, symptom, now) {
+                self.instances[position].record.eject(symptom, now);
+                self.whole.forget_failures();
+            } else if !self.instances[position].is_serving() {
+                self.instances[position].record = Record::default();
+            }
+        }
+
+        let serving = self.sum_of_serving(tallies);
+        self.observe_whole(&serving, now);
+        self.learn_usual_time(tallies, now);
+        self.relieve_serving(&serving, now);
+    }
+
+    /// Returns the instances that show a symptom.
+    fn observe_instances(&mut self, tallies: &[Tally], now: Duration) -> Vec<(usize, Symptom)> {
+        let calls: f64 = tallies.iter().map(|tally| f64::from(tally.good) + f64::from(tally.failed)).sum();
+        let kept = (-calls / RECENT_CALLS).exp();
+        for (instance, tally) in self.instances.iter_mut().zip(tallies) {
+            instance.recent_calls = instance.recent_calls * kept + f64::from(tally.good) + f64::from(tally.failed);
+            instance.recent_failures = instance.recent_failures * kept + f64::from(tally.failed);
+            if let Some(time) = tally.quickest.or(tally.mean_time()) {
+                instance.last_answer = Some((now, time));
+            }
+        }
+
+        let serving = || self.instances.iter().filter(|instance| instance.is_serving());
+        let all_calls: f64 = serving().map(|instance| instance.recent_calls).sum();
+        let all_failures: f64 = serving().map(|instance| instance.recent_failures).sum();
+
+        let mut symptoms = Vec::new();
+        for (position, (instance, tally)) in self.instances.iter_mut().zip(tallies).enumerate() {
+            let own_part = if instance.is_serving() { 1.0 } else { 0.0 };
+            let other_calls = all_calls - own_part * instance.recent_calls;
+            let other_failures = all_failures - own_part * instance.recent_failures;
+            let failure_share = (other_failures / other_calls.max(1.0)).clamp(INSTANCE_FAILURE_SHARE, 0.99);
+
+            let norm = Norm { criteria: self.criteria, thresholds: &OF_INSTANCE, usual: &self.usual, failure_share };
+            if let Some(symptom) = instance.record.observe(tally, &norm, now) {
+                symptoms.push((position, symptom));
+            }
+        }
+        symptoms
+    }
+
+    /// Whether the calls of an instance with this symptom would do better at the other instances.
+    fn is_outlier(&self, position: usize, symptom: Symptom, now: Duration) -> bool {
+        let record = &self.instances[position].record;
+        if now < self.needs_all_until && record.loss_share(symptom) < 0.5 {
+            return false;
+        }
+
+        let others = self.instances.iter().enumerate().filter(|(other, _)| *other != position);
+        let mut serving = others.map(|(_, instance)| instance).filter(|instance| instance.is_serving());
+        match symptom {
+            Symptom::Unreachable => true,
+            Symptom::Failing => serving.any(|other| other.record.silence.duration(now) < SHORT_PAUSE),
+            Symptom::Hanging => {
+                let silent_since = record.silence.first_at.unwrap_or(now);
+                let has_answered = |other: &Instance| other.last_answer.is_some_and(|(at, _)| at > silent_since);
+                // A failed probe needs no new comparison, unless the others have fallen silent too.
+                let is_relapse = record.sickness.is_some();
+                serving.any(|other| {
+                    other.record.silence.duration(now) < SHORT_PAUSE && (is_relapse || has_answered(other))
+                })
+            }
+            Symptom::Slow => {
+                let is_quicker = |other: &Instance| {
+                    let (at, time) = other.last_answer?;
+                    (at + SHORT_PAUSE >= record.slow.first_at).then_some(time * 3 < record.slow.quickest)
+                };
+                let compared: Vec<bool> = serving.filter_map(is_quicker).collect();
+                let quicker = compared.iter().filter(|is_quicker| **is_quicker).count();
+                quicker > 0 && quicker * 2 >= compared.len()
+            }
+        }
+    }
+
+    fn sum_of_serving(&self, tallies: &[Tally]) -> Tally {
+        let has_serving = self.instances.iter().any(Instance::is_serving);
+        let mut sum = Tally::default();
+        for (instance, tally) in self.instances.iter().zip(tallies) {
+            if instance.is_serving() || !has_serving {
+                sum += tally;
+            }
+        }
+        // A service is unreachable only while each of its instances is.
+        Tally { undelivered: 0, ..sum }
+    }
+
+    fn observe_whole(&mut self, serving: &Tally, now: Duration) {
+        let failure_share = SERVICE_FAILURE_SHARE;
+        let norm = Norm { criteria: self.criteria, thresholds: &OF_SERVICE, usual: &self.usual, failure_share };
+        let Some(symptom) = self.whole.observe(serving, &norm, now) else { return };
+        self.whole.eject(symptom, now);
+
+        // The serving instances have turned out to be no better than some of the ejected ones.
+        let loss_share = self.whole.sickness.map_or(0.0, |sickness| sickness.loss_share);
+        for instance in &mut self.instances {
+            let Some(sickness) = instance.record.sickness else { continue };
+            if sickness.symptom != Symptom::Unreachable && sickness.loss_share <= 1.5 * loss_share {
+                instance.record = Record::default();
+            }
+        }
+    }
+
+    fn learn_usual_time(&mut self, tallies: &[Tally], now: Duration) {
+        // If the service keeps its calls although it is slow, these times become the usual ones.
+        let stays_slow = self.whole.standing() == Standing::Ejected && tallies.iter().any(|tally| tally.begun > 0);
+
+        let mut sum = Tally::default();
+        for (instance, tally) in self.instances.iter().zip(tallies) {
+            if instance.is_serving() && (instance.record.slow.responses <= 1 || stays_slow) {
+                sum += tally;
+            }
+            if tally.quickest.is_some()
+                && let Some(mean) = tally.mean_time()
+            {
+                self.usual.tolerate(mean);
+            }
+        }
+        self.usual.add(&sum, now);
+    }
+
+    /// Brings ejected instances back early if requests queue at the serving ones.
+    fn relieve_serving(&mut self, serving: &Tally, now: Duration) {
+        self.strain.add(serving, self.usual.slow_from(), now);
+        let has_queue = serving.answered > 0 && self.strain.responses >= 5 && self.strain.duration() >= SHORT_PAUSE;
+        if !has_queue && serving.shed == 0 {
+            return;
+        }
+
+        self.needs_all_until = now + NEEDED_FOR;
+        for instance in &mut self.instances {
+            instance.record.probe_soon();
+        }
+    }
+
+    #[must_use]
+    pub fn standing(&self, position: usize) -> Standing {
+        self.instances.get(position).map_or(Standing::Serving, |instance| instance.record.standing())
+    }
+
+    /// Whether neither the service nor any instance has a symptom.
+    #[must_use]
+    pub fn is_well(&self) -> bool {
+        self.whole.sickness.is_none() && self.instances.iter().all(Instance::is_serving)
+    }
+
+    /// The mean response time; `None` before there were enough responses.
+    #[must_use]
+    pub fn usual_time(&self) -> Option<Duration> {
+        self.usual.mean()
+    }
+
+    /// Whether an instance has been silent for an unusual time, so that its requests are unlikely to be answered.
+    #[must_use]
+    pub fn hangs(&self, position: usize, now: Duration) -> bool {
+        let Some(Instance { record, .. }) = self.instances.get(position) else { return false };
+        let is_known = |record: &Record| record.sickness.is_some_and(|sickness| sickness.symptom == Symptom::Hanging);
+        let silence = record.silence.first_at.map_or(Duration::ZERO, |since| now.saturating_sub(since));
+        is_known(record) || (is_known(&self.whole) && silence >= SHORT_PAUSE)
+    }
+
+    /// Whether nearly all calls fail, so that a retry at another instance is futile.
+    #[must_use]
+    pub fn is_broken(&self) -> bool {
+        self.whole.sickness.is_some_and(|sickness| sickness.symptom == Symptom::Failing && sickness.loss_share >= 0.8)
+    }
+
+    /// How the service compares with its failover targets, while `waiting` attempts wait for its instances.
+    #[must_use]
+    pub fn condition(&self, waiting: u32, now: Duration) -> Condition {
+        let ejected = self.instances.iter().filter(|instance| instance.record.standing() == Standing::Ejected);
+        if !self.instances.is_empty() && ejected.count() == self.instances.len() {
+            return Condition { symptom: Some(Symptom::Unreachable), loss_share: 1.0, ..Condition::default() };
+        }
+
+        let takes_probe = matches!(self.whole.standing(), Standing::Probing { waiting_max } if waiting < waiting_max);
+        match self.whole.sickness {
+            Some(Sickness { symptom, loss_share, response_time, .. }) if !takes_probe => {
+                Condition { symptom: Some(symptom), loss_share, response_time }
+            }
+            Some(_) | None => {
+                // A target that has never answered cannot be said to hang, but it is no improvement either.
+                let is_silent = self.usual.mean().is_none() && self.whole.silence.duration(now) > 4 * SHORT_PAUSE;
+                let loss_share = if is_silent { 1.0 } else { 0.0 };
+                Condition { symptom: None, loss_share, response_time: self.usual.mean().unwrap_or_default() }
+            }
+        }
+    }
+
+    /// The entries for a report to the servers. `address` returns the endpoint at a position.
+    #[must_use]
+    pub fn report(
+        &self,
+        cluster: &str,
+        address: &dyn Fn(usize) -> Option<SocketAddr>,
+        is_failed_over: bool,
+        now: Duration,
+    ) -> Vec<SickInstance> {
+        let entry = |record: &Record, address: Option<SocketAddr>, has_alternative: bool| {
+            let Sickness { symptom, since, lost, .. } = record.sickness?;
+            let remedy = match record.standing() {
+                Standing::Probing { .. } | Standing::Serving => Remedy::Probing,
+                Standing::Ejected if has_alternative => Remedy::Ejected,
+                Standing::Ejected if is_failed_over => Remedy::FailedOver,
+                Standing::Ejected => Remedy::NoAlternative,
+            };
+            let seconds = now.saturating_sub(since).as_secs();
+            Some(SickInstance { cluster: cluster.to_owned(), address, symptom, remedy, seconds, lost })
+        };
+
+        let has_serving = self.instances.iter().any(Instance::is_serving);
+        let mut entries = Vec::from_iter(entry(&self.whole, None, false));
+        for (position, instance) in self.instances.iter().enumerate() {
+            if !instance.is_serving()
+                && let Some(address) = address(position)
+            {
+                entries.extend(entry(&instance.record, Some(address), has_serving));
+            }
+        }
+        entries
+    }
+}

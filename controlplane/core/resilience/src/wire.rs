@@ -1,0 +1,70 @@
+//! The names on which the servers, both proxies and Envoy's advisor agree.
+
+use serde::{Deserialize, Serialize};
+
+use crate::health::Criteria;
+
+/// The response header with which a sidecar says that its application has not received a request. Its value is the
+/// service's [`ClusterPolicy::mark`], so that a caller ignores the header of a later hop.
+pub const UNDELIVERED_HEADER: &str = "x-weft-undelivered";
+
+/// The same for a request that the sidecar has shed.
+pub const SHED_HEADER: &str = "x-weft-shed";
+
+/// Both headers. Sidecars remove them from the responses of applications, and callers do not pass them on.
+pub const MARK_HEADERS: [&str; 2] = [UNDELIVERED_HEADER, SHED_HEADER];
+
+/// The body of the reply to a shed request.
+pub const SHED_TEXT: &str = "the service is overloaded";
+
+/// How often an undelivered request is sent to another instance.
+pub const REDELIVERIES_MAX: u32 = 4;
+
+/// The counters of a cluster for the outcomes that Envoy has no name for.
+pub const ABANDONED_STAT: &str = "upstream_rq_abandoned";
+pub const UNDELIVERED_STAT: &str = "upstream_rq_undelivered";
+pub const SHED_STAT: &str = "upstream_rq_shed";
+/// The counter of the failed and undelivered attempts that the client has not seen, because the proxy has sent the request
+/// to another instance without a retry policy.
+pub const HIDDEN_STAT: &str = "upstream_rq_hidden_failure";
+
+/// The namespace and the key in a cluster's metadata that hold its [`ClusterPolicy`] in JSON.
+pub const METADATA: &str = "weft.resilience";
+pub const METADATA_KEY: &str = "policy";
+
+/// The static cluster through which Envoy reaches its advisor.
+pub const ADVISOR_CLUSTER: &str = "local_advisor";
+
+/// The gRPC metadata in which Envoy tells its advisor the cluster and the caller of a request.
+pub const CLUSTER_HEADER: &str = "x-weft-cluster";
+
+/// Envoy's runtime key for the share of the outbound requests whose response time the advisor gets.
+pub const TIMING_KEY: &str = "weft.timing";
+
+/// Envoy's runtime key for the percentage of the requests to an application that the advisor has to admit.
+#[must_use]
+pub fn admission_key(cluster: &str) -> String {
+    format!("weft.admission.{cluster}")
+}
+
+/// Envoy's runtime key for the percentage of the requests to a service that keep their route's retry policy.
+#[must_use]
+pub fn retries_key(mark: &str) -> String {
+    format!("weft.retries.{mark}")
+}
+
+/// What a proxy does for one cluster beyond Envoy's settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClusterPolicy {
+    /// A digest of the service's name. Empty if the endpoints are no sidecars, whose headers could be believed.
+    pub mark: String,
+    /// Whether the cluster is the service behind this proxy, so that the proxy sets the mark instead of reading it.
+    pub is_inbound: bool,
+    /// Whether a [`Limiter`](crate::admission::Limiter) admits the requests.
+    pub limits_load: bool,
+    /// `None` if the endpoints are not judged.
+    pub criteria: Option<Criteria>,
+    /// Whether the retries of routes have a [`RetryBudget`](crate::RetryBudget).
+    pub budgets_retries: bool,
+}
