@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -123,6 +123,12 @@ advisories: setup ## check the locked dependencies against the RustSec database 
 
 code-size: build ## check that the code of the dev binary is within its budget
 	@$(ENV); scripts/code-size.sh "$$CARGO_TARGET_DIR/debug/weft"
+
+bad-days: $(if $(WEFT_BIN),setup,dist) ## count the failed calls while instances fail, hang or are overloaded, beside HAProxy; ONLY=frozen,good
+	@scripts/setup.sh haproxy
+	@$(ENV); ENVOY=$${ENVOY:-$$(scripts/envoy.sh)}; export ENVOY; only='$(or $(ONLY),bad good)'; \
+	    WEFT=$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft} controlplane/tests/bad-days/bad_days.py $${only//,/ } \
+	    --settings default --keep "$$WEFT_CACHE/bad-days" $(FLAGS)
 
 jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 10 min; SEED=2 ONLY=S1,S3
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lints the shell scripts with shellcheck, the workflows with actionlint and the Python files with ruff, and checks the
-# types of Python files other than tests with mypy. lint-exempt.txt lists the files that are left out.
+# types of bad-days and of Python files other than tests with mypy. lint-exempt.txt lists the files that are left out.
 # `make clients`, grpc-interop.sh and ocicni.sh run `go vet`, and grpc-interop.sh runs `javac -Xlint:all -Werror`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -16,6 +16,7 @@ files() { git ls-files --cached --others --exclude-standard -z -- "$@" "${exempt
 files '*.sh' .ci/run | xargs -0 shellcheck --external-sources --source-path=SCRIPTDIR --exclude=SC1091
 files '*.py' | xargs -0 -r "$python/ruff" check --no-cache --quiet
 files '*.py' ':!*/tests/*' | xargs -0 -r "$python/mypy" --strict --cache-dir=/dev/null
+"$python/mypy" --strict --cache-dir=/dev/null controlplane/tests/bad-days/*.py
 
 # conda.sh has packages for x86-64 only. Other machines need actionlint on PATH.
 actionlint=$WEFT_CACHE/actionlint-1.7.12

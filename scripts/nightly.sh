@@ -12,10 +12,10 @@ unset MAKEFLAGS
 
 nightly_stages=(build release linker-scripts outside ui-endurance real-servers slow-tests gateways teams drawn-hosts
     clients stack conformance conformance-node without-k8s sim fuzz-api fuzz
-    measuring-tests flood deadlines upgrades jepsen lost-majority wan-outage enforced year compare)
+    measuring-tests flood deadlines bad-days upgrades jepsen lost-majority wan-outage enforced year compare)
 soak_stages=(build release ui-endurance slow-tests gateways teams drawn-hosts compose fleet
     clients kubernetes conformance-envoy sim fuzz-api fuzz
-    vm vm-oldest upgrades enforced recovery random-faults year selftest compare)
+    vm vm-oldest bad-days upgrades enforced recovery random-faults year selftest compare)
 
 form=${1:-}
 case $form in
@@ -49,6 +49,7 @@ run() {
         slow-tests) export_programs && $(size shipped '') ignored_tests "not $measuring and not $year$(size " and not $longest" '')" ;;
         measuring-tests) shipped ignored_tests "$measuring" --no-capture ;;
         flood) shipped flood ;;
+        bad-days) shipped make bad-days FLAGS="--protocols $(size http grpc)" ;;
         deadlines) WEFT_DEADLINES=1 shipped scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
         gateways) for proxies in weft envoy swapped; do $(size shipped '') gateway_tests $proxies || return; done ;;
         teams) seq "$(size 20 100)" | shipped xargs -P 3 -I{} env WEFT_SEED={} scripts/test.sh --run-ignored only -E 'test(teams::actions::)' ;;
