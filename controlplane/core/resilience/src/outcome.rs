@@ -3,6 +3,9 @@
 use std::ops::AddAssign;
 use std::time::Duration;
 
+/// Longer response times count as this one, so that no arithmetic on them overflows.
+const TIME_MAX: Duration = Duration::from_hours(24);
+
 /// How one attempt has ended. An attempt that its caller cancels within the usual response time has no outcome.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -82,7 +85,7 @@ impl Tally {
     }
 
     pub(crate) fn mean_time(&self) -> Option<Duration> {
-        self.answer_time.checked_div(self.answered)
+        Some(self.answer_time.checked_div(self.answered)?.min(TIME_MAX))
     }
 }
 

@@ -10,14 +10,16 @@
 mod onset;
 mod patience;
 mod queues;
+mod recent;
 mod window;
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use self::onset::{Onset, Pace};
+use self::onset::{Onset, Pace, Response};
 use self::patience::{Patience, TOLERANCE};
 use self::queues::Queues;
+use self::recent::RecentCount;
 use self::window::Window;
 
 /// How often [`Limiter::poll`] has to be called while requests are held.
@@ -36,8 +38,18 @@ const BACKLOG_MIN: u64 = 6;
 /// The limit ends when no request had to be held for this time.
 const CALM_AFTER: Duration = Duration::from_secs(2);
 
+/// After timeouts it stays this much longer, because callers that have ejected the instance will return.
+const SETTLES_AFTER: Duration = Duration::from_secs(8);
+
+/// After a limit that has not helped, only timeouts start another one for this time.
+const DOUBT_FOR: Duration = Duration::from_secs(30);
+
+/// A queue explains no silence of more than this many target times, before and after the limit has proven to help.
+const SILENCE_TARGETS: u32 = 4;
+const SATURATED_SILENCE_TARGETS: u32 = 10;
+
 /// An application has stalled if this many requests in a row were abandoned after the same time, up to this limit.
-const STALL_REQUESTS: u32 = 8;
+const STALL_REQUESTS: f64 = 8.0;
 const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(16);
 
 /// The least time between two requests that pass a full window.
@@ -62,6 +74,8 @@ pub struct Ticket {
     number: u64,
     /// The requests in the window before this one.
     ahead: u64,
+    /// Whether a window had room for it.
+    has_slot: bool,
     caller: CallerId,
     arrived: Duration,
     sent: Duration,
@@ -101,16 +115,24 @@ pub struct Limiter {
     sent: u64,
     last_answered: u64,
     passed: u64,
-    /// The requests that were abandoned since the last response.
+    /// The requests that were abandoned since the last response, and the caller of the latest one.
     unanswered: Patience,
+    last_to_leave: CallerId,
     /// The timeout of the callers, if the limit rests only on abandoned requests.
     stall: Option<Duration>,
     /// When the next request may pass a full window.
     trickle_at: Duration,
-    /// When a request was last answered or abandoned, and last held.
-    ended_at: Duration,
+    /// Since when requests are held without any response or timeout.
+    silent_since: Duration,
     held_at: Duration,
     swept_at: Duration,
+    /// A request that has found room in the window, and should therefore leave it soon.
+    witness: Option<Ticket>,
+    doubts_until: Duration,
+    /// The abandoned requests that were in no queue, such as long polls.
+    cancelled: RecentCount,
+    /// Shortly after a held request has last run out of time.
+    overloaded_until: Duration,
 }
 
 impl Limiter {
@@ -123,13 +145,13 @@ impl Limiter {
     /// Whether requests may bypass the limiter, until one takes longer than [`QUICK`].
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        !self.is_limiting() && self.unanswered.abandoned == 0 && self.onset.latest.is_some_and(|time| time < QUICK)
+        !self.is_limiting() && self.unanswered.abandoned == 0 && self.onset.is_quick()
     }
 
     /// Prepares for requests after some have bypassed the limiter. `usual` is their response time.
     pub fn resume(&mut self, usual: Option<Duration>) {
         self.onset.reset();
-        self.onset.unloaded = usual.or(self.onset.unloaded);
+        self.onset.unloaded = usual.map(|usual| usual.min(HOLD_MAX)).or(self.onset.unloaded);
     }
 
     pub fn arrive(&mut self, caller: CallerId, now: Duration) -> Arrival {
@@ -139,6 +161,9 @@ impl Limiter {
             return Arrival::Admitted(self.admit(caller, now, now));
         }
 
+        if held == 0 {
+            self.silent_since = now;
+        }
         self.held_at = now;
         Arrival::Held(self.queues.push(caller, now))
     }
@@ -146,54 +171,95 @@ impl Limiter {
     /// Records that the application's response has begun.
     pub fn answered(&mut self, ticket: &Ticket, now: Duration) {
         let took = now.saturating_sub(ticket.sent);
-        self.unanswered = Patience::default();
+        // A patient caller's response does not disprove the queue in which other callers time out.
+        if ticket.caller == self.last_to_leave || !self.unanswered.is_exceeded_by(took) {
+            self.unanswered = Patience::default();
+        }
         self.stall = None;
-        self.ended_at = now;
-        if let Some(patience) = self.queues.patience_of(ticket.caller, now) {
-            patience.note_wait(now.saturating_sub(ticket.arrived), now);
+        self.silent_since = now;
+        if let Some(history) = self.queues.history_of(ticket.caller, now) {
+            history.patience.note_wait(now.saturating_sub(ticket.arrived), now);
         }
 
-        // One response may have bypassed the application's queue, so it takes two to move the window.
-        self.passed = self.passed.max(ticket.number.min(self.last_answered));
+        // A quick response may have bypassed the application's queue, so it takes two to move the window.
+        let is_overtaken = ticket.number < self.passed;
+        let reached = if took > self.onset.target() { ticket.number } else { ticket.number.min(self.last_answered) };
+        self.passed = self.passed.max(reached);
         self.last_answered = ticket.number;
 
-        let Some(window) = &mut self.window else {
-            if let Some(pace) = self.onset.add(took, now)
-                && self.sent - self.passed >= BACKLOG_MIN
-            {
-                self.limit(pace, now);
+        let response = Response { at: now, took, is_overtaken, sent: self.sent, passed: self.passed };
+        if self.window.is_some() {
+            if !is_overtaken {
+                self.adjust_window(ticket, now);
             }
-            return;
-        };
+        } else if let Some(pace) = self.onset.add(response)
+            && self.backlog() >= BACKLOG_MIN
+            && now >= self.doubts_until
+        {
+            self.limit(pace, now);
+        }
+    }
 
+    fn adjust_window(&mut self, ticket: &Ticket, now: Duration) {
+        let took = now.saturating_sub(ticket.sent);
+        let target = self.target(now);
+        self.postpone_trickle(now);
+        let Some(window) = &mut self.window else { return };
+
+        self.witness.take_if(|witness| witness.number <= ticket.number);
         if ticket.number > self.passed + window.size() {
             // This request has overtaken a whole window. The next one shows whether the queue is gone.
             self.trickle_at = now;
-        } else if window.add(ticket, took) {
-            window.resize(&mut self.onset, self.queues.shortest_timeout(now), self.sent);
         }
+        if !window.add(ticket, took) {
+            return;
+        }
+
+        window.resize(target, self.sent);
+        if window.is_futile() {
+            self.onset.unloaded = Some(window.pace.response_time);
+            self.give_up(now);
+        }
+    }
+
+    /// The response time that the window aims at. It leaves callers half of their timeout, if the application allows that.
+    fn target(&self, now: Duration) -> Duration {
+        let target = self.onset.target();
+        self.queues.shortest_timeout(now).map_or(target, |timeout| (timeout / 2).clamp(target * 2 / 3, target))
     }
 
     /// Records that the application has refused or reset the connection. It then has no queue, and the held requests should
     /// get to other instances.
     pub fn failed(&mut self, ticket: &Ticket) {
         self.passed = self.passed.max(ticket.number);
+        self.witness = None;
     }
 
     /// Records that the caller of an admitted request has left.
     pub fn abandoned(&mut self, ticket: &Ticket, now: Duration) {
         self.note_abandoned(ticket.caller, ticket.arrived, now);
+        if ticket.number < self.last_answered {
+            self.cancelled.increment(now);
+        } else if ticket.sent == ticket.arrived {
+            self.unanswered.note_abandoned(now.saturating_sub(ticket.sent), now);
+            self.last_to_leave = ticket.caller;
+        }
+
+        // No response will free its slot.
+        self.witness.take_if(|witness| witness == ticket);
+        if ticket.has_slot && ticket.number > self.passed {
+            self.passed += 1;
+        }
 
         // The queue may be so long that no caller waits for its response, as after a pause of the application.
         if self.window.is_none()
-            && self.unanswered.abandoned >= STALL_REQUESTS
+            && f64::from(self.unanswered.abandoned) >= STALL_REQUESTS + 2.0 * self.cancelled.at(now)
             && let Some(timeout) = self.unanswered.timeout(now)
             && let Some(unloaded) = self.onset.unloaded
             && (self.onset.target()..STALL_TIMEOUT_MAX).contains(&timeout)
             && self.queues.timeout(ticket.caller, now).is_some()
         {
-            let unloaded = unloaded.max(Duration::from_millis(1));
-            self.limit(Pace { response_time: unloaded, interval: unloaded }, now);
+            self.limit(Pace { response_time: timeout, interval: unloaded.max(TRICKLE_MIN / 8) }, now);
             self.stall = Some(timeout);
         }
     }
@@ -202,6 +268,9 @@ impl Limiter {
     pub fn withdraw(&mut self, held: &Held, now: Duration) {
         self.queues.remove(held);
         self.note_abandoned(held.caller, held.arrived, now);
+        if self.queues.timeout(held.caller, now).is_some() {
+            self.overloaded_until = now + CALM_AFTER;
+        }
     }
 
     /// Returns the held requests whose wait ends now. Call it after each response, and at least [`POLL_EVERY`].
@@ -217,7 +286,7 @@ impl Limiter {
             self.sweep(&mut released, now);
         }
         while self.has_room(now)
-            && let Some(held) = self.queues.pop(now)
+            && let Some(held) = self.queues.pop(self.window.is_none() || self.has_slot(), now)
         {
             released.push((held, Release::Admitted(self.admit(held.caller, held.arrived, now))));
         }
@@ -235,6 +304,9 @@ impl Limiter {
         if let Some(Window { is_saturated: true, pace, .. }) = self.window {
             let useful = |timeout: Duration| timeout.saturating_sub(pace.response_time).max(timeout / 4);
             let useless = self.queues.take_overdue(&|timeout| timeout.map_or(Duration::MAX, useful), now);
+            if !useless.is_empty() {
+                self.overloaded_until = now + CALM_AFTER;
+            }
             released.extend(useless.into_iter().map(|held| (held, Release::Shed)));
         }
         for held in self.queues.take_overdue(&|_| HOLD_MAX, now) {
@@ -244,50 +316,91 @@ impl Limiter {
 
     fn note_abandoned(&mut self, caller: CallerId, arrived: Duration, now: Duration) {
         let waited = now.saturating_sub(arrived);
-        self.unanswered.note_abandoned(waited, now);
-        if let Some(patience) = self.queues.patience_of(caller, now) {
-            patience.note_abandoned(waited, now);
+        if let Some(history) = self.queues.history_of(caller, now) {
+            history.patience.note_abandoned(waited, now);
         }
         if self.queues.timeout(caller, now).is_some() {
-            self.ended_at = now;
+            self.silent_since = now;
         }
     }
 
     fn limit(&mut self, pace: Pace, now: Duration) {
-        self.window = Some(Window::new(pace, self.sent));
+        self.window = Some(Window::new(pace, self.target(now), self.sent));
         self.held_at = now;
         self.trickle_at = now;
     }
 
     /// Lifts a limit that is not needed, or that the application's behaviour no longer explains.
     fn check_limit(&mut self, now: Duration) {
-        let Some(window) = &self.window else { return };
-        let is_calm = self.queues.len() == 0 && now > self.held_at + CALM_AFTER.max(window.pace.response_time);
+        let Some(Window { is_saturated, .. }) = self.window else { return };
+        if self.queues.len() == 0 {
+            let is_settled = self.has_slot() && now > self.overloaded_until + SETTLES_AFTER;
+            if now > self.held_at + if is_settled { CALM_AFTER } else { HOLD_MAX } {
+                self.lift_limit();
+            }
+            return;
+        }
+
+        // The held requests would bury an application that is known to be overloaded.
+        if is_saturated && now < self.overloaded_until {
+            return;
+        }
+
         // A saturated application answers all the time, unless its callers leave.
-        let pause_max = window.pace.response_time + self.queues.shortest_timeout(now).unwrap_or(TRICKLE_MIN);
-        if is_calm || now > self.ended_at + pause_max {
-            self.lift_limit();
+        let silence_max = self.onset.target() * if is_saturated { SATURATED_SILENCE_TARGETS } else { SILENCE_TARGETS };
+        let is_silent = now > self.silent_since + silence_max + self.queues.shortest_timeout(now).unwrap_or_default();
+        let is_stuck = self.witness.is_some_and(|witness| now > witness.sent + silence_max);
+        if is_silent || is_stuck {
+            self.give_up(now);
         }
     }
 
+    fn give_up(&mut self, now: Duration) {
+        self.doubts_until = now + DOUBT_FOR;
+        self.lift_limit();
+    }
+
     fn lift_limit(&mut self) {
+        self.witness = None;
         self.window = None;
         self.stall = None;
         self.unanswered = Patience::default();
         self.onset.reset();
     }
 
+    /// The number of requests in the window.
+    const fn backlog(&self) -> u64 {
+        self.sent.saturating_sub(self.passed)
+    }
+
     fn has_room(&self, now: Duration) -> bool {
-        self.window.as_ref().is_none_or(|window| self.sent - self.passed < window.size() || now >= self.trickle_at)
+        self.window.is_none() || self.has_slot() || now >= self.trickle_at
+    }
+
+    fn has_slot(&self) -> bool {
+        self.window.as_ref().is_some_and(|window| self.backlog() < window.size())
     }
 
     fn admit(&mut self, caller: CallerId, arrived: Duration, now: Duration) -> Ticket {
+        let ahead = self.backlog();
+        let has_slot = self.has_slot();
+        self.sent += 1;
+        self.postpone_trickle(now);
+        if let Some(history) = self.queues.history_of(caller, now) {
+            history.admitted.increment(now);
+        }
+
+        let ticket = Ticket { number: self.sent, ahead, has_slot, caller, arrived, sent: now };
+        if has_slot {
+            self.witness.get_or_insert(ticket);
+        }
+        ticket
+    }
+
+    fn postpone_trickle(&mut self, now: Duration) {
         if let Some(window) = &self.window {
             // At an eighth of the application's pace, these requests cannot keep its queue from draining.
             self.trickle_at = now + (window.pace.interval * 8).max(TRICKLE_MIN);
         }
-        let ahead = self.sent - self.passed;
-        self.sent += 1;
-        Ticket { number: self.sent, ahead, caller, arrived, sent: now }
     }
 }

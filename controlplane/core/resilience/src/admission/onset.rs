@@ -1,35 +1,64 @@
-//! Detects that a queue is growing inside the application: all responses take about equally long, and that time keeps
-//! rising. A mix of quick and long requests, or a sudden change to slower ones, does not look like that.
+//! Detects a queue inside the application: no response is quick, requests arrive clearly faster than they leave, and the
+//! response time rises accordingly. A mix of quick and long requests, or a change to slower ones, does not look like that.
 
 use std::time::Duration;
 
-/// Responses are judged in groups of at least this number and this duration.
-const GROUP_RESPONSES: usize = 4;
-const GROUP_TIME: Duration = Duration::from_millis(100);
+use super::QUICK;
 
-/// How often the response time must have risen, and by what factor.
-const RISES_MIN: u32 = 2;
-const RISE: f64 = 1.15;
+/// A conclusion needs at least this number of responses, over this time.
+const RESPONSES_MIN: u32 = 4;
+const TIME_MIN: Duration = Duration::from_millis(100);
 
-/// Within this time, the unloaded response time can grow by the factor e.
-const UNLOADED_MEMORY: Duration = Duration::from_secs(60);
+/// A response is delayed if it takes this many unloaded response times.
+const DELAYED: f64 = 1.25;
+
+/// In a surge, this many requests arrive for each that leaves, and the response time rises by this part of the elapsed time.
+const SURGE: f64 = 1.4;
+const RISE: f64 = 0.25;
+
+/// With slower responses, a needless limit would hold requests for too long before it is found out.
+const START_MAX: Duration = Duration::from_millis(1500);
+
+/// By how many standard deviations the arrivals must exceed the departures. The more responses come out of order, the
+/// more often their times rise by chance.
+const DEVIATIONS_MIN: f64 = 1.0;
+const DEVIATIONS_MAX: f64 = 5.0;
+const DEVIATIONS_PER_DISORDER: f64 = 6.0;
+const DISORDER_RESPONSES: f64 = 10.0;
+
+/// The unloaded response time is the mean of about this number of responses. Delayed ones in a row count by time instead.
+const UNLOADED_RESPONSES: u32 = 16;
+const UNLOADED_MEMORY: Duration = Duration::from_secs(30);
 
 /// The queue that the application may keep, beyond one unloaded response time.
 const QUEUE_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
 pub(super) struct Onset {
-    group: Vec<Duration>,
-    group_since: Duration,
     /// The response time of the application without a queue.
     pub(super) unloaded: Option<Duration>,
-    /// The response time of the quicker requests in the last group, and at the last rise.
-    pub(super) latest: Option<Duration>,
-    level: Duration,
-    rises: u32,
+    /// The share of the responses that were overtaken.
+    disorder: f64,
+    responses: u32,
+    quick_in_a_row: u32,
+    delayed_in_a_row: u32,
+    previous: Response,
+    /// The delayed response since which the backlog grows, and the number of responses after it.
+    surge_start: Response,
+    surge_responses: u32,
 }
 
-/// How an application with a growing queue performs.
+/// A response, and the limiter's counters at that moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Response {
+    pub(super) at: Duration,
+    pub(super) took: Duration,
+    pub(super) is_overtaken: bool,
+    pub(super) sent: u64,
+    pub(super) passed: u64,
+}
+
+/// How an application with a queue performs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     pub(super) response_time: Duration,
@@ -38,40 +67,60 @@ pub(super) struct Pace {
 }
 
 impl Onset {
-    /// Adds a response time. Returns the application's pace if it has a growing queue.
-    pub(super) fn add(&mut self, took: Duration, now: Duration) -> Option<Pace> {
-        if self.group.is_empty() {
-            // The application may have been idle before this request.
-            self.group_since = self.group_since.max(now.saturating_sub(took));
-        }
-        self.group.push(took);
-        let elapsed = now.saturating_sub(self.group_since);
-        if self.group.len() < GROUP_RESPONSES || elapsed < GROUP_TIME {
+    /// Adds a response. Returns the application's pace if its queue grows quickly.
+    pub(super) fn add(&mut self, response: Response) -> Option<Pace> {
+        self.learn(&response);
+        let previous = std::mem::replace(&mut self.previous, response);
+
+        let start = self.surge_start;
+        let arrived = response.sent.saturating_sub(start.sent) as f64;
+        let left = response.passed.saturating_sub(start.passed) as f64;
+        self.surge_responses = self.surge_responses.saturating_add(1);
+        let has_enough = self.surge_responses >= RESPONSES_MIN;
+        if self.delayed_in_a_row <= 1 || (has_enough && arrived < SURGE * left) {
+            self.surge_start = response;
+            self.surge_responses = 0;
             return None;
         }
 
-        // One request in a group may bypass the queue, as a health check often does.
-        self.group.sort_unstable();
-        let responses = self.group.len();
-        let quick = self.group[1 + responses / 50];
-        let median = self.group[responses / 2];
-        self.group.clear();
-        self.group_since = now;
-        self.latest = Some(quick);
-
-        let drift = 1.0 + elapsed.div_duration_f64(UNLOADED_MEMORY);
-        self.unloaded = Some(self.unloaded.map_or(median, |unloaded| unloaded.mul_f64(drift).min(median)));
-
-        if quick > self.level.mul_f64(RISE) {
-            self.rises += u32::from(!self.level.is_zero());
-            self.level = quick;
-        } else if quick.mul_f64(RISE * RISE) < self.level || Some(quick) <= self.unloaded {
-            self.rises = 0;
-            self.level = quick;
+        let elapsed = response.at.saturating_sub(start.at);
+        if !has_enough || elapsed < TIME_MIN || response.is_overtaken || start.took > START_MAX {
+            return None;
         }
 
-        let has_queue = self.rises >= RISES_MIN && quick > self.target() && median < quick * 2;
-        has_queue.then(|| Pace { response_time: median, interval: elapsed.div_f64(responses as f64) })
+        let deviations = (DEVIATIONS_MIN + DEVIATIONS_PER_DISORDER * self.disorder).min(DEVIATIONS_MAX);
+        let is_significant = arrived - left >= deviations * (arrived + left).sqrt();
+        let response_time = response.took.min(previous.took);
+        let has_risen = response_time > start.took + elapsed.max(start.took).mul_f64(RISE);
+
+        let interval = elapsed.div_f64(left.max(f64::from(self.surge_responses)));
+        let backlog = response.sent.saturating_sub(response.passed) as f64;
+        let is_long = backlog * interval.as_secs_f64() > 1.5 * self.target().as_secs_f64();
+        if is_significant && has_risen && is_long { Some(Pace { response_time, interval }) } else { None }
+    }
+
+    fn learn(&mut self, response: &Response) {
+        let took = response.took;
+        let unloaded = self.unloaded.unwrap_or(took);
+        self.responses = self.responses.saturating_add(1);
+        self.quick_in_a_row = if took < QUICK { self.quick_in_a_row.saturating_add(1) } else { 0 };
+        self.delayed_in_a_row =
+            if took > unloaded.mul_f64(DELAYED) { self.delayed_in_a_row.saturating_add(1) } else { 0 };
+        self.disorder +=
+            (f64::from(response.is_overtaken) - self.disorder) / DISORDER_RESPONSES.min(self.responses.into());
+
+        let mut weight = 1.0 / f64::from(UNLOADED_RESPONSES);
+        if self.delayed_in_a_row > 2 {
+            weight = weight.min(response.at.saturating_sub(self.previous.at).div_duration_f64(UNLOADED_MEMORY));
+        }
+        // A long poll must not hide a queue.
+        let counted = took.min(4 * unloaded + QUICK);
+        self.unloaded = Some(unloaded.mul_f64(1.0 - weight) + counted.mul_f64(weight));
+    }
+
+    /// Whether the latest responses were quick, and show no queue.
+    pub(super) const fn is_quick(&self) -> bool {
+        self.quick_in_a_row >= RESPONSES_MIN && self.delayed_in_a_row == 0
     }
 
     /// The response time at which the application is fully used, and has only a short queue.
@@ -79,8 +128,9 @@ impl Onset {
         self.unloaded.unwrap_or_default() * 2 + QUEUE_TIME
     }
 
-    /// Starts again, and keeps only the unloaded response time.
-    pub(super) fn reset(&mut self) {
-        *self = Self { unloaded: self.unloaded, ..Self::default() };
+    /// Starts again, and keeps only what is usual for the application.
+    pub(super) const fn reset(&mut self) {
+        self.quick_in_a_row = 0;
+        self.delayed_in_a_row = 0;
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Patience {
 impl Patience {
     /// Notes that a request has waited this long, whatever its end.
     pub(super) fn note_wait(&mut self, waited: Duration, now: Duration) {
-        if self.is_outdated(now) || waited > self.longest_wait.mul_f64(TOLERANCE) {
+        if self.is_outdated(now) || self.is_exceeded_by(waited) {
             *self = Self { longest_wait: waited, abandoned: 0, observed_at: now };
         }
     }
@@ -36,6 +36,11 @@ impl Patience {
             self.abandoned = self.abandoned.saturating_add(1);
             self.observed_at = now;
         }
+    }
+
+    /// Whether the abandoned requests have waited for a clearly shorter time.
+    pub(super) fn is_exceeded_by(&self, waited: Duration) -> bool {
+        waited > self.longest_wait.mul_f64(TOLERANCE)
     }
 
     pub(super) fn is_outdated(&self, now: Duration) -> bool {

@@ -1,23 +1,29 @@
-//! The requests that a sidecar holds back. Each caller has a queue, and the callers take turns.
+//! The requests that a sidecar holds back. Each caller has a queue, and the caller that has recently been served
+//! least comes first.
 
 use std::collections::BTreeMap;
-use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use super::patience::Patience;
+use super::recent::RecentCount;
 use super::{CallerId, Held};
 
-/// The most callers whose patience is remembered while they have no held request.
+/// The most callers whose history is remembered.
 const CALLERS_MAX: usize = 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     /// No queue is empty. The key of a request is its ID, so the oldest one comes first.
     by_caller: BTreeMap<CallerId, BTreeMap<u64, Held>>,
-    patience: BTreeMap<CallerId, Patience>,
-    last_served: CallerId,
+    histories: BTreeMap<CallerId, History>,
     last_id: u64,
     length: usize,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct History {
+    pub(super) patience: Patience,
+    pub(super) admitted: RecentCount,
 }
 
 impl Queues {
@@ -43,14 +49,14 @@ impl Queues {
         }
     }
 
-    /// Takes a request of the next caller: its oldest one, or its newest one if its requests time out.
-    pub(super) fn pop(&mut self, now: Duration) -> Option<Held> {
-        let mut later = self.by_caller.range((Excluded(self.last_served), Unbounded));
-        let (caller, queue) = later.next().or(self.by_caller.first_key_value())?;
+    /// Takes a request of the next caller: its oldest one, or its newest one if its requests time out. Without a free
+    /// slot it is the newest one too, because that caller will wait longest for the response.
+    pub(super) fn pop(&mut self, has_slot: bool, now: Duration) -> Option<Held> {
+        let admitted = |caller| self.histories.get(caller).map_or(0, |history| history.admitted.at(now) as u64);
+        let (caller, queue) = self.by_caller.iter().min_by_key(|(caller, _)| admitted(*caller))?;
         let times_out = self.timeout(*caller, now).is_some();
-        let (_, &held) = if times_out { queue.last_key_value() } else { queue.first_key_value() }?;
+        let (_, &held) = if times_out || !has_slot { queue.last_key_value() } else { queue.first_key_value() }?;
 
-        self.last_served = held.caller;
         self.remove(&held);
         Some(held)
     }
@@ -75,29 +81,29 @@ impl Queues {
             let Some((_, oldest)) = queue.first_key_value() else { continue };
             let waited = now.saturating_sub(oldest.arrived);
             longest = longest.max(waited);
-            if let Some(patience) = self.patience.get_mut(caller) {
-                patience.note_wait(waited, now);
+            if let Some(history) = self.histories.get_mut(caller) {
+                history.patience.note_wait(waited, now);
             }
         }
         longest
     }
 
     /// `None` if too many callers are known.
-    pub(super) fn patience_of(&mut self, caller: CallerId, now: Duration) -> Option<&mut Patience> {
-        if self.patience.len() >= CALLERS_MAX && !self.patience.contains_key(&caller) {
-            self.patience.retain(|_, patience| !patience.is_outdated(now));
-            if self.patience.len() >= CALLERS_MAX {
+    pub(super) fn history_of(&mut self, caller: CallerId, now: Duration) -> Option<&mut History> {
+        if self.histories.len() >= CALLERS_MAX && !self.histories.contains_key(&caller) {
+            self.histories.retain(|_, history| !history.patience.is_outdated(now));
+            if self.histories.len() >= CALLERS_MAX {
                 return None;
             }
         }
-        Some(self.patience.entry(caller).or_default())
+        Some(self.histories.entry(caller).or_default())
     }
 
     pub(super) fn timeout(&self, caller: CallerId, now: Duration) -> Option<Duration> {
-        self.patience.get(&caller)?.timeout(now)
+        self.histories.get(&caller)?.patience.timeout(now)
     }
 
     pub(super) fn shortest_timeout(&self, now: Duration) -> Option<Duration> {
-        self.patience.values().filter_map(|patience| patience.timeout(now)).min()
+        self.histories.values().filter_map(|history| history.patience.timeout(now)).min()
     }
 }

@@ -1,63 +1,63 @@
 //! The number of requests that an overloaded application gets at a time.
 //!
-//! The size changes in each round. In a saturated application the response time follows it, and the throughput stays the
-//! same. If the response time does not follow, the window itself is the bottleneck, and doubles.
+//! As in CoDel, the quickest responses of a round show whether a queue remains. The window shrinks if they are late, and
+//! grows otherwise. If a smaller window does not make them quicker, or costs throughput, the application is slow for
+//! another reason.
 
 use std::time::Duration;
 
 use super::Ticket;
-use super::onset::{Onset, Pace};
+use super::onset::Pace;
 
 const SIZE_MIN: f64 = 3.0;
 const SIZE_MAX: f64 = 1e6;
-const STEP: f64 = 1.4;
 
-const ROUND_RESPONSES_MIN: f64 = 4.0;
+/// The factors by which the window grows in a round.
+const GROWTH_MIN: f64 = 1.3;
+const GROWTH_MAX: f64 = 2.0;
 
-/// The application is saturated if its response time grows at least with this power of the requests ahead.
-const ELASTICITY_MIN: f64 = 0.3;
+/// A shrinking window aims at this part of the target time.
+const SHRINK_TO: f64 = 0.7;
+
+/// A smaller window has helped if the response time falls to this part.
+const IMPROVED: f64 = 0.75;
+
+/// A saturated application keeps its throughput in a window. One that falls below this part was not saturated.
+const THROUGHPUT_MIN: f64 = 0.5;
+
+/// How many futile rounds in a row count as bad luck, once a smaller window has helped.
+const FUTILE_ROUNDS_MAX: u32 = 2;
+
+const ROUND_RESPONSES_MIN: usize = 5;
 
 #[derive(Debug)]
 pub(super) struct Window {
     size: f64,
     pub(super) pace: Pace,
-    /// Whether the last comparison of two rounds has confirmed the queue in the application.
+    /// Whether a smaller window has made the responses quicker.
     pub(super) is_saturated: bool,
+    /// An upper bound for the interval, because requests that have bypassed the limiter are missing from later estimates.
+    first_interval: Duration,
+    has_shrunk: bool,
+    futile_rounds: u32,
     /// The requests with a higher number belong to the current round.
     round_after: u64,
-    current: Round,
-    previous: Round,
-}
-
-/// Sums over the responses of one round.
-#[derive(Clone, Copy, Debug, Default)]
-struct Round {
-    responses: f64,
-    ahead: f64,
-    seconds: f64,
-}
-
-impl Round {
-    fn mean_ahead(&self) -> f64 {
-        self.ahead / self.responses
-    }
-
-    fn mean_seconds(&self) -> f64 {
-        self.seconds / self.responses
-    }
+    /// The response times of the current round.
+    times: Vec<Duration>,
 }
 
 impl Window {
-    /// A window that keeps the application at this pace. `sent` is the number of the last admitted request.
-    pub(super) fn new(pace: Pace, sent: u64) -> Self {
-        let size = pace.response_time.div_duration_f64(pace.interval).clamp(SIZE_MIN, SIZE_MAX);
+    /// A window for an application with a queue. `sent` is the number of the last admitted request.
+    pub(super) fn new(pace: Pace, target: Duration, sent: u64) -> Self {
         Self {
-            size,
+            size: (SHRINK_TO * ratio(target, pace.interval)).clamp(SIZE_MIN, SIZE_MAX),
             pace,
             is_saturated: false,
+            first_interval: pace.interval,
+            has_shrunk: true,
+            futile_rounds: 0,
             round_after: sent,
-            current: Round::default(),
-            previous: Round::default(),
+            times: Vec::new(),
         }
     }
 
@@ -67,50 +67,49 @@ impl Window {
 
     /// Adds a response. Returns whether it completes the round.
     pub(super) fn add(&mut self, ticket: &Ticket, took: Duration) -> bool {
-        let round = if ticket.number > self.round_after { &mut self.current } else { &mut self.previous };
-        round.responses += 1.0;
-        round.ahead += ticket.ahead as f64 + 1.0;
-        round.seconds += took.as_secs_f64();
-
-        self.current.responses >= ROUND_RESPONSES_MIN.max(self.current.mean_ahead())
-    }
-
-    /// Chooses the size for the next round. `patience` is the shortest time after which a caller gives up.
-    pub(super) fn resize(&mut self, onset: &mut Onset, patience: Option<Duration>, sent: u64) {
-        let ahead = self.current.mean_ahead();
-        let response_time = Duration::from_secs_f64(self.current.mean_seconds());
-        self.pace = Pace { response_time, interval: response_time.div_f64(ahead) };
-
-        let unloaded = onset.unloaded.unwrap_or(response_time).min(response_time);
-        onset.unloaded = Some(unloaded);
-        let tolerable = patience.map_or(Duration::MAX, |patience| (patience / 2).max(unloaded.mul_f64(1.3)));
-        let is_too_slow = response_time > onset.target().min(tolerable);
-
-        let follows = self.response_time_follows();
-        self.is_saturated = follows.unwrap_or(self.is_saturated);
-        let size = if follows == Some(false) && response_time < tolerable {
-            // The application has become slower for another reason than its queue.
-            onset.unloaded = Some(unloaded.mul_f64(STEP).min(response_time));
-            2.0 * self.size.max(self.previous.mean_ahead())
-        } else if is_too_slow && follows != Some(false) && self.size > SIZE_MIN {
-            self.size / STEP
-        } else {
-            self.size * STEP
-        };
-        // A window that is not used must not grow without end.
-        self.size = size.min(4.0 * ahead).clamp(SIZE_MIN, SIZE_MAX);
-
-        self.previous = std::mem::take(&mut self.current);
-        self.round_after = sent;
-    }
-
-    /// `None` if the last two rounds were too much alike to tell.
-    fn response_time_follows(&self) -> Option<bool> {
-        if self.previous.responses == 0.0 {
-            return None;
+        // The queue from before the limit is what the first round has to improve on.
+        if ticket.number <= self.round_after && !ticket.has_slot {
+            self.pace.response_time = took;
+            self.pace.interval = took.div_f64(ticket.ahead as f64 + 1.0).min(self.first_interval);
         }
-        let of_ahead = (self.current.mean_ahead() / self.previous.mean_ahead()).ln();
-        let of_time = (self.current.mean_seconds() / self.previous.mean_seconds()).ln();
-        (of_ahead.abs() > STEP.ln() / 2.0).then_some(of_time / of_ahead >= ELASTICITY_MIN)
+
+        // Only a request that has had to wait shows the response time of a full window.
+        if ticket.number > self.round_after && ticket.has_slot && ticket.sent > ticket.arrived {
+            self.times.push(took);
+        }
+        self.times.len() >= ROUND_RESPONSES_MIN.max(self.size as usize / 2)
     }
+
+    /// Chooses the size for the next round.
+    pub(super) fn resize(&mut self, target: Duration, sent: u64) {
+        // A few requests may bypass the queue, as health checks do.
+        self.times.sort_unstable();
+        let response_time = self.times[1 + self.times.len() / 50];
+
+        let is_late = response_time > target;
+        let has_improved = ratio(response_time, self.pace.response_time) < IMPROVED;
+        let is_starved = self.size < THROUGHPUT_MIN * ratio(response_time, self.pace.interval);
+        let is_futile = is_starved || (self.has_shrunk && is_late && !has_improved);
+        self.is_saturated |= self.has_shrunk && has_improved && !is_late && !is_starved;
+        self.futile_rounds = if is_futile { self.futile_rounds + 1 } else { 0 };
+
+        let headroom = ratio(target, response_time);
+        let factor = if is_late { SHRINK_TO * headroom } else { headroom.clamp(GROWTH_MIN, GROWTH_MAX) };
+        let previous_size = self.size();
+        self.size = (self.size * factor).clamp(SIZE_MIN, SIZE_MAX);
+        self.has_shrunk = is_late;
+
+        self.pace.response_time = response_time;
+        // The requests that fill the new slots still find the previous queue.
+        self.round_after = sent + self.size().saturating_sub(previous_size) / 2;
+        self.times.clear();
+    }
+
+    pub(super) const fn is_futile(&self) -> bool {
+        self.futile_rounds > if self.is_saturated { FUTILE_ROUNDS_MAX } else { 0 }
+    }
+}
+
+fn ratio(time: Duration, unit: Duration) -> f64 {
+    time.div_duration_f64(unit.max(Duration::from_nanos(1)))
 }

@@ -23,7 +23,7 @@ pub fn choose_target(targets: &[Condition]) -> usize {
         let best = &targets[chosen];
         let is_better = match best.symptom {
             None => break,
-            Some(Symptom::Slow) => target.loss_share == 0.0 && target.response_time * 2 < best.response_time,
+            Some(Symptom::Slow) => target.loss_share == 0.0 && target.response_time < best.response_time / 2,
             Some(Symptom::Unreachable) => target.symptom != best.symptom,
             Some(Symptom::Failing | Symptom::Hanging) => target.loss_share * 2.0 < best.loss_share,
         };

@@ -29,7 +29,7 @@ const SERVICE_FAILURE_SHARE: f64 = 0.05;
 const RECENT_CALLS: f64 = 60.0;
 
 /// After the serving instances were overloaded, a slow or flaky instance is kept for this time.
-const NEEDED_FOR: Duration = Duration::from_secs(10);
+const NEEDED_FOR: Duration = Duration::from_secs(30);
 
 /// What is wrong with an instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -178,7 +178,7 @@ impl ServiceHealth {
     /// Whether the calls of an instance with this symptom would do better at the other instances.
     fn is_outlier(&self, position: usize, symptom: Symptom, now: Duration) -> bool {
         let record = &self.instances[position].record;
-        if now < self.needs_all_until && record.loss_share(symptom) < 0.5 {
+        if now < self.needs_all_until && !record.is_useless(symptom) {
             return false;
         }
 
@@ -199,7 +199,7 @@ impl ServiceHealth {
             Symptom::Slow => {
                 let is_quicker = |other: &Instance| {
                     let (at, time) = other.last_answer?;
-                    (at + SHORT_PAUSE >= record.slow.first_at).then_some(time * 3 < record.slow.quickest)
+                    (at + SHORT_PAUSE >= record.slow.first_at).then_some(time < record.slow.quickest / 3)
                 };
                 let compared: Vec<bool> = serving.filter_map(is_quicker).collect();
                 let quicker = compared.iter().filter(|is_quicker| **is_quicker).count();
@@ -256,13 +256,20 @@ impl ServiceHealth {
 
     /// Brings ejected instances back early if requests queue at the serving ones.
     fn relieve_serving(&mut self, serving: &Tally, now: Duration) {
-        self.strain.add(serving, self.usual.slow_from(), now);
+        // An estimate is enough here, because a needless probe costs less than an overload.
+        let estimated = Tally { quickest: serving.quickest.or(serving.mean_time()), ..*serving };
+        self.strain.add(&estimated, self.usual.strained_from(), now);
         let has_queue = serving.answered > 0 && self.strain.responses >= 5 && self.strain.duration() >= SHORT_PAUSE;
-        if !has_queue && serving.shed == 0 {
+        if has_queue || serving.shed > 0 {
+            self.needs_all_until = now + NEEDED_FOR;
+        }
+
+        // Envoy counts a shed request as a failed one.
+        let has_losses = (serving.shed | serving.failed | serving.abandoned) > 0;
+        if now >= self.needs_all_until || !(has_queue || has_losses) {
             return;
         }
 
-        self.needs_all_until = now + NEEDED_FOR;
         for instance in &mut self.instances {
             instance.record.probe_soon();
         }
@@ -301,10 +308,15 @@ impl ServiceHealth {
     }
 
     /// How the service compares with its failover targets, while `waiting` attempts wait for its instances.
+    /// A repeated attempt passes `u32::MAX`, so that it is not spent on a probe.
     #[must_use]
     pub fn condition(&self, waiting: u32, now: Duration) -> Condition {
-        let ejected = self.instances.iter().filter(|instance| instance.record.standing() == Standing::Ejected);
-        if !self.instances.is_empty() && ejected.count() == self.instances.len() {
+        let takes_call = |instance: &Instance| match instance.record.standing() {
+            Standing::Serving => true,
+            Standing::Probing { waiting_max } => waiting < waiting_max,
+            Standing::Ejected => false,
+        };
+        if !self.instances.is_empty() && !self.instances.iter().any(takes_call) {
             return Condition { symptom: Some(Symptom::Unreachable), loss_share: 1.0, ..Condition::default() };
         }
 

@@ -26,6 +26,9 @@ const PROBING_MAX: Duration = Duration::from_secs(30);
 /// How many abandoned attempts in a row prove a hang, even where long waits are usual.
 const ABANDONED_MIN: u32 = 3;
 
+/// The fewest failures that eject an instance whose capacity is needed.
+const USELESS_FAILURES: u32 = 8;
+
 /// How much evidence makes a symptom.
 pub(super) struct Thresholds {
     failure_score: f64,
@@ -99,7 +102,9 @@ impl Record {
         match self.sickness.map(|sickness| sickness.phase) {
             None => Standing::Serving,
             Some(Phase::Ejected { .. }) => Standing::Ejected,
-            Some(Phase::Probing { good, stuck, .. }) => Standing::Probing { waiting_max: stuck + good + 1 },
+            Some(Phase::Probing { good, stuck, .. }) => {
+                Standing::Probing { waiting_max: stuck.saturating_add(good).saturating_add(1) }
+            }
         }
     }
 
@@ -213,6 +218,13 @@ impl Record {
             }
             (Symptom::Failing, _) => self.failures.share(),
         }
+    }
+
+    /// Whether the instance loses most of its calls. A few failures in a row also happen to a flaky one.
+    pub(super) fn is_useless(&self, symptom: Symptom) -> bool {
+        let is_certain =
+            symptom != Symptom::Failing || self.sickness.is_some() || self.failures.failed >= USELESS_FAILURES;
+        is_certain && self.loss_share(symptom) >= 0.5
     }
 
     pub(super) fn eject(&mut self, symptom: Symptom, now: Duration) {

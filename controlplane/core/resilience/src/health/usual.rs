@@ -60,6 +60,11 @@ impl UsualTime {
         self.mean().map_or(Duration::MAX, |mean| mean * SLOW_FACTOR + SLOW_MARGIN)
     }
 
+    /// From what response time requests seem to queue.
+    pub(super) fn strained_from(&self) -> Duration {
+        self.mean().map_or(Duration::MAX, |mean| mean * 2 + SLOW_MARGIN)
+    }
+
     /// After what silence an instance seems to hang, while its callers still wait.
     pub(super) fn hang_from(&self) -> Duration {
         self.slow_from().max(self.longest.mul_f64(1.5)).max(HANG_MIN)
