@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod admission;
+pub mod advice;
 pub mod audit;
 pub mod canary;
 mod datacenters;
@@ -65,7 +66,7 @@ pub use proxies::{
     ProxyLedger, ProxyStream, ResourcesQuery, ServiceImpact, StreamsQuery, UnconfirmedProxy, UnconfirmedReason,
     VisibleEnforcement,
 };
-pub use reports::{Edges, OUTCOMES, OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, TRIAL_COUNTS, Taps, TooManyTaps};
+pub use reports::{Edges, OUTCOMES, OUTSIDE_CALLS, PLAIN_CALLERS, REFUSALS, SYMPTOMS, TRIAL_COUNTS, Taps, TooManyTaps};
 pub use seal_key::SealKey;
 pub use transparent_sidecars::TransparentSidecars;
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use weft_model::Datacenter;
 use weft_policy::observed::{
     EdgeHistory, EdgeQuery, EdgeSummary, OutcomesQuery, OutsideCalls, PlainCallers, ProxyOutcomes, RefusalQuery,
-    Refusals, TapEvent, TapQuery, TrialCounts,
+    Refusals, SymptomReport, TapEvent, TapQuery, TrialCounts,
 };
 
 /// The edges of all servers.
@@ -37,6 +37,9 @@ pub struct TooManyTaps;
 
 /// Asks a server what some proxies have reported to it.
 pub const OUTCOMES: weft_calls::Call<OutcomesQuery, Vec<ProxyOutcomes>> = weft_calls::Call::new("outcomes");
+
+/// Asks a server for the current reports about sick instances.
+pub const SYMPTOMS: weft_calls::Call<(), Vec<SymptomReport>> = weft_calls::Call::new("symptoms");
 
 /// Asks a server for the refusals that its proxies have reported.
 pub const REFUSALS: weft_calls::Call<RefusalQuery, Refusals> = weft_calls::Call::new("refusals");

@@ -85,7 +85,6 @@ impl Components {
         let (common, runner) = Common::new(config, &node, &store, &acl, dns_handler, listeners, log);
 
         // Telemetry, certificates and xDS resources for proxies.
-        let edges = LocalEdges::default();
         let recorder = Recorder::new(Arc::clone(&store));
         let access_logs = LocalAccessLogs::new(Arc::clone(&store), ledger.clone(), Arc::clone(&common.metrics));
         let authority = authority(config, cluster, rollouts.clone(), &datacenters);
@@ -100,6 +99,7 @@ impl Components {
             &raft,
         )
         .with_taps(access_logs.switches());
+        let edges = LocalEdges::new(proxies.advice());
         let probers = Probers::new(proxies.authenticator(), Arc::clone(&store));
 
         let sweeps = vec![
@@ -131,6 +131,7 @@ impl Components {
         let planner = proxies.planner();
         let reports = edges::service(
             edges.clone(),
+            all.clone(),
             recorder.clone(),
             proxies.authenticator(),
             Arc::clone(&store),

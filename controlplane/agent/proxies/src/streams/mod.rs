@@ -15,6 +15,7 @@
 //!
 //! A proxy that holds its own private key gets its leaf from `certificates`, under the same authorization rules.
 
+mod advice;
 mod audit;
 mod certificate_quota;
 mod certificates;
@@ -40,6 +41,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Extensions;
 use weft_calls::Handlers;
 use weft_host::access::{AccessControl, BearerName, UnknownToken};
+use weft_host::advice::AdviceTable;
 use weft_host::forwarded::OnBehalf;
 use weft_host::{PROXY_HOLDERS, PROXY_RESOURCES};
 use weft_mesh::plan::{ListenerForm, without_ipv6};
@@ -108,6 +110,7 @@ struct Shared {
     deregistered: Deregistered,
     own_leaves: OwnLeaves,
     holders: Holders,
+    advice: AdviceTable,
     resync: resync::ResyncHold,
     /// This agent's node.
     node: NodeName,
@@ -138,6 +141,7 @@ impl Proxies {
             deregistered: Deregistered::default(),
             own_leaves: OwnLeaves::default(),
             holders: Holders::default(),
+            advice: AdviceTable::default(),
             resync: resync::ResyncHold::default(),
             node: node.name.clone(),
             raft: Arc::downgrade(raft),
@@ -149,6 +153,11 @@ impl Proxies {
     /// Lets the proxies of the services that are tapped send their requests.
     pub fn with_taps(self, taps: TapSwitches) -> Self {
         Self { taps: Some(taps), ..self }
+    }
+
+    /// The table through which the advisors of Envoys change the endpoints on their streams.
+    pub fn advice(&self) -> AdviceTable {
+        self.shared.advice.clone()
     }
 
     /// The cache of the resources that the streams share.

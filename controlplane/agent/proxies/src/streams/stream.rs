@@ -18,6 +18,7 @@ use weft_xds::session::Offer;
 use weft_xds::source::{self, StreamRefused};
 
 use super::Shared;
+use super::advice::AdviceOverlay;
 use super::freshness::Freshness;
 use super::gateway_leaves::GatewayLeaves;
 use super::held_leaves::HeldLeaves;
@@ -74,6 +75,7 @@ pub struct ProxyStream {
     has_revocable_leaves: bool,
     gateway_leaves: GatewayLeaves,
     tap: Tap,
+    advice: AdviceOverlay,
     /// Whether the session waits for the answer about the addresses that the proxy has asked for.
     is_asked: bool,
     /// When to compile the xDS resources next; `None`: no change is pending.
@@ -128,6 +130,9 @@ impl ProxyStream {
             KeyHolder::Proxy => (compiler.without_leaf(), None, shared.own_leaves.of(&proxy)),
         };
 
+        let is_envoy = !matches!(listeners, ListenerForm::BuiltInProxy | ListenerForm::Proxyless);
+        let advice = if is_envoy { Some(shared.advice.subscribe(&proxy)) } else { None };
+
         Ok(Self {
             compiler,
             changes: shared.store.subscribe(BTreeSet::new()),
@@ -140,6 +145,7 @@ impl ProxyStream {
             has_revocable_leaves,
             gateway_leaves: GatewayLeaves::default(),
             tap,
+            advice: AdviceOverlay::new(advice),
             is_asked: false,
             compile_at: Some(Instant::now()),
             earliest_compile: Instant::now(),
@@ -192,11 +198,12 @@ impl ProxyStream {
         }
         self.reauthorize(&state)?;
 
-        // Certificates and taps are inputs that do not come from the state.
+        // Certificates, taps and advice are inputs that do not come from the state.
         let has_new_leaf = self.update_leaf()?;
         let gateway_update = self.gateway_leaves.update(&self.shared, &state, &self.token, &mut self.compiler);
         let has_new_tap = self.tap.update(&self.service, self.compiler.compiled());
-        let is_new = update.resources || has_new_leaf || gateway_update.resources || has_new_tap;
+        let has_new_advice = self.advice.update();
+        let is_new = update.resources || has_new_leaf || gateway_update.resources || has_new_tap || has_new_advice;
         // Throttle the stream: the longer this compilation took, the longer the pause before the next one.
         self.earliest_compile = Instant::now() + (started.elapsed() * COMPILE_PAUSE_FACTOR).max(COMPILE_PAUSE_MIN);
 
@@ -218,7 +225,8 @@ impl ProxyStream {
         {
             self.is_asked = false;
             self.last_offered = Some(self.complete_at);
-            return Ok(Some(Offer { index: self.complete_at, set: self.tap.applied_to(set) }));
+            let set = self.advice.applied_to(self.tap.applied_to(set));
+            return Ok(Some(Offer { index: self.complete_at, set }));
         }
 
         // There is nothing to send, so the previous set is also current at this index.
@@ -369,6 +377,7 @@ impl source::Subscription for ProxyStream {
                 () = leaf_changed(&mut self.leaf) => self.earliest_compile = Instant::now(),
                 () = self.gateway_leaves.changed() => {}
                 () = self.tap.changed(&self.service, self.compiler.compiled()) => {}
+                () = self.advice.changed() => {}
 
                 // The stream began without a leader. It continues only if one confirms this server's state now.
                 () = reached(self.confirm_at) => {

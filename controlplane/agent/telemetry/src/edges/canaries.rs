@@ -187,13 +187,14 @@ fn reporter(proxy: &ProxyId, interval: Duration, covered: Duration) -> Reporter 
     Reporter { node, id, interval, covered, silence: Duration::ZERO }
 }
 
+/// Hidden failures count as failed responses, so that a broken version does not look good.
 fn sample(cluster: &ClusterReport) -> Sample {
     let counts = &cluster.counts;
     Sample {
-        responses: counts[Count::Requests],
+        responses: counts[Count::Requests].saturating_add(cluster.hidden_failures),
         attempts: cluster.attempts,
         retries: counts[Count::Retries],
-        errors: counts[Count::Errors],
+        errors: counts[Count::Errors].saturating_add(cluster.hidden_failures),
         client_errors: counts[Count::ClientErrors],
         ..Sample::timed(counts.buckets(), cluster.mean_ms)
     }
@@ -202,6 +203,8 @@ fn sample(cluster: &ClusterReport) -> Sample {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use super::super::otlp::Point;
+    use super::super::report::Report;
     use super::*;
 
     fn at(second: u64) -> Timestamp {
@@ -228,6 +231,29 @@ mod tests {
         let [_, new] = question(false).versions;
         let id = ProxyId { node: "n".into(), id: proxy.into() };
         steps.record((&id, Duration::from_secs(5)), &[(new, &cluster)], |_| proxy != "denied", at(second));
+    }
+
+    /// The report of a cluster with these counters.
+    fn counted(stats: &[(&str, u64)]) -> ClusterReport {
+        let prefix = "cluster.api.default.dc1.internal.11111111-2222-3333-4444-555555555555.consul.upstream";
+        let named = Vec::from_iter(stats.iter().map(|(stat, value)| (format!("{prefix}_{stat}"), *value)));
+        let report = Report::read(named.iter().map(|(name, value)| Some((name.as_str(), Point::increase(*value)))));
+        assert_eq!(report.rejected, 0);
+
+        let mut cluster = report.clusters.into_values().next().unwrap();
+        cluster.count_abandoned();
+        cluster
+    }
+
+    #[test]
+    fn abandoned_requests_fail_everywhere_and_hidden_failures_only_in_canaries() {
+        let cluster =
+            counted(&[("rq_2xx", 100), ("rq_abandoned", 10), ("rq_hidden_failure", 1), ("rq_undelivered", 1)]);
+        assert_eq!((cluster.counts[Count::Requests], cluster.counts[Count::Errors]), (110, 10));
+        assert_eq!((sample(&cluster).responses, sample(&cluster).errors), (111, 11));
+
+        let frozen = counted(&[("cx_total", 30), ("rq_abandoned", 10)]);
+        assert_eq!(frozen.counts.figures(5, None).error_rate, Some(1.0));
     }
 
     #[test]

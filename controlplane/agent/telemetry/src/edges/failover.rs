@@ -12,7 +12,7 @@ use super::counts::Count;
 use super::report::{Callee, ClusterReport};
 
 /// The beginning of the names of the members of aggregate clusters.
-const MEMBER: &str = "failover-target~";
+pub(super) const MEMBER: &str = "failover-target~";
 
 /// The names of a proxy's aggregate clusters, each with the names of its members.
 pub(super) type Aggregates = Vec<(String, Vec<String>)>;

@@ -9,6 +9,7 @@
 //! The tables are in memory and not in Raft. An Envoy that knows several servers sends each report to another one, so
 //! counts are added up across servers, and proxies are told apart by an ID that is the same on all servers.
 
+mod advice;
 mod canaries;
 mod counts;
 mod failover;
@@ -16,27 +17,32 @@ mod merge;
 mod otlp;
 mod outcomes;
 mod outgoing;
+mod proxy_table;
 mod report;
 mod series;
 mod service;
+mod symptoms;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::Value;
 use weft_calls::{AllServers, Call, Handlers};
+use weft_host::advice::{ADVICE_TTL, AdviceTable};
 use weft_host::canary::STEP_COUNTS;
-use weft_host::{Edges, OUTCOMES};
+use weft_host::{Edges, OUTCOMES, SYMPTOMS};
+use weft_mesh::ProxyId;
 use weft_metrics::limits::watched;
 use weft_model::Datacenter;
 use weft_policy::observed::{EdgeHistory, EdgeQuery, EdgeSummary};
 
+use advice::{ADVICE, Advice};
 pub(crate) use report::Callee;
 pub use service::{ProxyMetrics, service};
 use table::{History, Question, Summary, Table};
@@ -55,19 +61,24 @@ pub struct LocalEdges {
     table: Arc<Mutex<Table>>,
     canaries: Arc<Mutex<canaries::Steps>>,
     outcomes: Arc<Mutex<outcomes::OutcomeTable>>,
+    symptoms: Arc<Mutex<symptoms::SymptomTable>>,
+    pending: Arc<Mutex<advice::PendingCounts>>,
+    advice: AdviceTable,
 }
 
-impl Default for LocalEdges {
-    fn default() -> Self {
+impl LocalEdges {
+    /// `advice` leads to the xDS streams of this server.
+    pub fn new(advice: AdviceTable) -> Self {
         Self {
             table: watched(Mutex::new(Table::new(weft_host::now()))),
             canaries: Arc::default(),
             outcomes: watched(Mutex::default()),
+            symptoms: Arc::default(),
+            pending: Arc::default(),
+            advice,
         }
     }
-}
 
-impl LocalEdges {
     /// Tells other servers about the edges of this one.
     pub fn serve(&self, member: &mut Handlers) {
         member.add(EDGES, self, async |edges, question| Ok(edges.table.lock().summary(&question)));
@@ -77,6 +88,21 @@ impl LocalEdges {
             let now = weft_host::now();
             edges.canaries.lock().answer(&question, || edges.table.lock().before_step(&question.versions, now), now)
         });
+        member.add(SYMPTOMS, self, async |edges, ()| Ok(edges.symptoms.lock().current(Instant::now())));
+        member.add(ADVICE, self, async |edges, advice| {
+            edges.apply(advice);
+            Ok(())
+        });
+    }
+
+    fn apply(&self, advice: Advice) {
+        let Advice { service, report, degraded, counts } = advice;
+        let proxy = ProxyId { node: report.node.clone(), id: report.id.clone() };
+        let now = Instant::now();
+
+        self.advice.set(&proxy, degraded);
+        self.symptoms.lock().record(&service, report, ADVICE_TTL, now);
+        self.pending.lock().add(&proxy, service, counts, now);
     }
 }
 

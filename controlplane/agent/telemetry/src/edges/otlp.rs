@@ -52,6 +52,13 @@ impl<'a> ResourceMetrics<'a> {
     }
 }
 
+impl Point<'_> {
+    /// A sum that tells no interval.
+    pub(super) fn increase(value: u64) -> Self {
+        Self::Sum(Number { value: Some(value), ..Number::default() })
+    }
+}
+
 impl Histogram<'_> {
     /// The sum of all values, if the proxy reports it.
     pub(super) fn sum(self) -> Option<f64> {

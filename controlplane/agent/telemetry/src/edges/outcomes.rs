@@ -9,8 +9,10 @@ use weft_model::{ServiceName, Timestamp};
 use weft_names::cluster_name::{is_of_service, split_statistic};
 use weft_names::detection;
 use weft_policy::observed::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
+use weft_resilience::wire::{ABANDONED_STAT, SHED_STAT};
 use weft_state::StateView;
 
+use super::failover::MEMBER;
 use super::otlp::Point;
 use super::report::FORWARDED;
 
@@ -21,14 +23,19 @@ const SWEEP_EVERY: Duration = Duration::from_secs(60);
 /// The number of clusters that a server keeps, and of those of one service's proxies, so that one token cannot fill the table.
 const CLUSTERS_MAX: usize = 50_000;
 const OF_SERVICE_MAX: usize = 5000;
-const NAME_BYTES_MAX: usize = 512;
+pub(super) const NAME_BYTES_MAX: usize = 512;
 
 /// The size of the frame with which a proxy closes an idle HTTP/2 connection.
 const GOAWAY_BYTES: u64 = 17;
 
-/// The outcomes in one report: for each cluster the counts, the open connections, the sent bytes and the detected protocols.
+/// The outcomes in one report.
 #[derive(Default)]
-pub(super) struct Reported<'a>(BTreeMap<&'a str, (CallCounts, u64, u64, u64)>);
+pub(super) struct Reported<'a> {
+    /// For each cluster the counts, the open connections, the sent bytes and the detected protocols.
+    clusters: BTreeMap<&'a str, (CallCounts, u64, u64, u64)>,
+    /// The requests to its own application that the proxy has shed.
+    pub(super) shed: u64,
+}
 
 #[derive(Default)]
 pub(super) struct OutcomeTable {
@@ -67,7 +74,7 @@ impl<'a> Reported<'a> {
         let is_application = cluster.starts_with("local_app") && !is_of_service(cluster);
         let (Point::Gauge(number) | Point::Sum(number)) = point else { return is_application };
 
-        let (counts, open, sent, detected) = self.0.entry(cluster).or_default();
+        let (counts, open, sent, detected) = self.clusters.entry(cluster).or_default();
         let value = number.value.unwrap_or_default();
         let add = |counter: &mut u32| *counter = counter.saturating_add(value.try_into().unwrap_or(u32::MAX));
 
@@ -93,10 +100,28 @@ impl<'a> Reported<'a> {
             "upstream_cx_connect_fail" => add(&mut counts.connect_failures),
             "upstream_cx_none_healthy" => add(&mut counts.without_endpoint),
             "upstream_cx_rx_bytes_total" => add(&mut counts.bytes_received),
+            ABANDONED_STAT if !is_application => add(&mut counts.abandoned),
+            SHED_STAT if is_application => self.shed = self.shed.saturating_add(value),
             "failure" => add(&mut counts.grpc_errors),
             _ => {}
         }
         is_application
+    }
+
+    /// Moves the abandoned requests of a first failover target to its aggregate cluster, if that counts its responses.
+    fn with_abandoned_at_aggregates(mut self) -> Self {
+        let unanswered = self.clusters.iter().filter(|(_, (counts, ..))| counts.abandoned > 0 && counts.requests == 0);
+        let unanswered = Vec::from_iter(unanswered.map(|(name, (counts, ..))| (*name, counts.abandoned)));
+
+        for (member, abandoned) in unanswered {
+            if let Some(aggregate) = member.strip_prefix(MEMBER)
+                && let Some((counts, ..)) = self.clusters.get_mut(aggregate)
+            {
+                counts.abandoned = counts.abandoned.saturating_add(abandoned);
+                self.clusters.entry(member).and_modify(|(counts, ..)| counts.abandoned = 0);
+            }
+        }
+        self
     }
 }
 
@@ -117,7 +142,7 @@ fn own_counter<'a>(counts: &'a mut CallCounts, stat: &str) -> Option<&'a mut u32
 }
 
 /// The cluster and the last label in the name of a metric.
-fn split(name: &str) -> Option<(&str, &str)> {
+pub(super) fn split(name: &str) -> Option<(&str, &str)> {
     let (mut cluster, stat) = name.strip_prefix("cluster.")?.rsplit_once('.')?;
     if stat == "failure" {
         cluster = split_statistic(name).or_else(|| cluster.split_once(".grpc"))?.0;
@@ -161,7 +186,7 @@ impl OutcomeTable {
             Some(_) | None => None,
         };
         let of_service = self.sizes.entry(service.clone()).or_default();
-        for (name, (mut counts, open, sent, detected)) in reported.0 {
+        for (name, (mut counts, open, sent, detected)) in reported.with_abandoned_at_aggregates().clusters {
             // A call on an older connection that gets no answer leaves no other trace.
             if sent > GOAWAY_BYTES && counts == CallCounts::default() {
                 counts.connections = 1;
@@ -183,6 +208,11 @@ impl OutcomeTable {
                 cluster.add(Sample { age: Duration::ZERO, since, until, counts }, port, now);
             }
         }
+    }
+
+    /// Whether this server has also got the report that precedes the one which arrives now.
+    pub(super) fn has_previous_report(&self, id: &ProxyId, interval: Duration, now: Timestamp) -> bool {
+        self.proxies.get(id).is_some_and(|proxy| now.since(proxy.heard) <= interval * 3 / 2)
     }
 
     fn sweep(&mut self, now: Timestamp) {
@@ -289,7 +319,7 @@ mod tests {
         assert!(reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_429", &point));
         assert!(!reported.takes("cluster.api.default.dc1.internal.x.consul.upstream_rq_4xx", &point));
         assert!(!reported.takes("server.live", &point));
-        assert_eq!(reported.0["local_app"].0.grpc_errors, u32::MAX);
+        assert_eq!(reported.clusters["local_app"].0.grpc_errors, u32::MAX);
     }
 
     #[test]

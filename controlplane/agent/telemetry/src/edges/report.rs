@@ -15,6 +15,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_names::cluster_name::{Prefix, split_statistic};
 use weft_names::detection::{self, Detected};
 use weft_names::{ClusterName, Place, ServerName};
+use weft_resilience::wire::{ABANDONED_STAT, HIDDEN_STAT, SHED_STAT, UNDELIVERED_STAT};
 use weft_state::StateView;
 
 use super::counts::{Count, Counts};
@@ -55,6 +56,9 @@ pub(super) struct ClusterReport {
     pub(super) mean_ms: Option<f64>,
     /// The bits of the protocols that the TCP connections carry.
     pub(super) detected: u64,
+    /// The failed attempts that the proxy has repeated at another instance, so that no client has seen them.
+    pub(super) hidden_failures: u64,
+    abandoned: u64,
     server_errors: u64,
     grpc_failures: u64,
     failed_connections: u64,
@@ -99,7 +103,7 @@ impl Report {
     }
 
     /// `None` if the metric is not about edges.
-    fn add(&mut self, name: &str, point: &Point<'_>) -> Option<()> {
+    pub(super) fn add(&mut self, name: &str, point: &Point<'_>) -> Option<()> {
         match *point {
             Point::Gauge(point) if name == HEARTBEAT => self.number(point).map(drop),
             Point::Gauge(point) => {
@@ -172,6 +176,10 @@ impl ClusterReport {
             detection::CLOSED => add(&mut self.closed_connections),
             FORWARDED => add(&mut self.forwarded_connections),
             "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
+            ABANDONED_STAT => add(&mut self.abandoned),
+            HIDDEN_STAT => add(&mut self.hidden_failures),
+            // Each of these attempts is also a hidden failure or an error.
+            UNDELIVERED_STAT | SHED_STAT => {}
             _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
             _ => return None,
         }
@@ -201,6 +209,22 @@ impl ClusterReport {
         };
         self.counts.count(Count::Calls, calls);
         self.counts.count(Count::Errors, errors.max(self.grpc_failures));
+    }
+
+    /// Counts the abandoned requests as failed ones. This must follow the assignment of requests to failover targets,
+    /// which discards the calls that these have counted themselves.
+    pub(super) fn count_abandoned(&mut self) {
+        if self.abandoned == 0 {
+            return;
+        }
+
+        // Without a response, the cluster was taken for one of a TCP service.
+        if self.counts[Count::Requests] == 0 {
+            self.forget_calls();
+        }
+        for count in [Count::Requests, Count::Calls, Count::Errors] {
+            self.counts.count(count, self.abandoned);
+        }
     }
 
     /// Stops counting the connections of the cluster as calls, because another cluster counts their requests.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::future::{Ready, ready};
+use std::future::ready;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::service::interceptor::InterceptedService;
 use tonic::{Request, Response, Status};
 use tonic_prost::ProstCodec;
+use weft_calls::AllServers;
 use weft_mesh::call::CallView;
 use weft_mesh::plan::application_cluster;
 use weft_mesh::{Mesh, ProxyId, report_interval};
@@ -24,16 +25,19 @@ use weft_model::config_entry::canary::Version;
 use weft_model::intention::Action;
 use weft_model::remembered::Counterpart;
 use weft_names::stats::{REPORT_INTERVAL_ATTRIBUTE, REPORT_INTERVAL_HEADER};
+use weft_policy::observed::SymptomReport;
 use weft_proto::otlp::collector::metrics::v1::metrics_service_server::SERVICE_NAME;
 use weft_proto::otlp::collector::metrics::v1::{ExportMetricsPartialSuccess, ExportMetricsServiceResponse};
+use weft_resilience::report::{ADVISOR_ATTRIBUTE, ATTRIBUTE, SickInstance};
 use weft_state::{StateView, Store};
 use weft_xds::authenticator::Authenticator;
 
+use super::advice::{self, ADVICE, Advice, Increases};
 use super::counts::Counts;
-use super::otlp::ResourceMetrics;
+use super::otlp::{Point, ResourceMetrics};
 use super::report::{self, Callee, ClusterReport, Report};
 use super::table::Calls;
-use super::{LocalEdges, failover, outcomes};
+use super::{LocalEdges, failover, outcomes, symptoms};
 use crate::recorder::Recorder;
 
 /// The size limit of a report in bytes. A busy upstream takes about 1.5 KB.
@@ -43,6 +47,13 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 const PROXY_ID: &str = "service.instance.id";
 const NODE: &str = "weft.node";
 
+/// How long another server may take to accept advice.
+const ADVICE_DELIVERY_MAX: Duration = Duration::from_secs(1);
+
+/// How long the response to an advisor waits for that. The wait keeps successive advice in order, and is short so that a
+/// silent server hardly delays the next one.
+const ADVICE_RESPONSE_MAX: Duration = Duration::from_millis(50);
+
 /// The tonic server of the service. Cheap to clone.
 pub type ProxyMetrics = InterceptedService<Receiver, Authenticator>;
 
@@ -50,6 +61,7 @@ pub type ProxyMetrics = InterceptedService<Receiver, Authenticator>;
 #[derive(Clone)]
 pub struct Receiver {
     edges: LocalEdges,
+    all: AllServers,
     recorder: Recorder,
     proxies: Authenticator,
     store: Arc<Store>,
@@ -58,12 +70,13 @@ pub struct Receiver {
 
 pub fn service(
     edges: LocalEdges,
+    all: AllServers,
     recorder: Recorder,
     proxies: Authenticator,
     store: Arc<Store>,
     mesh: Arc<Mesh>,
 ) -> ProxyMetrics {
-    InterceptedService::new(Receiver { edges, recorder, proxies: proxies.clone(), store, mesh }, proxies)
+    InterceptedService::new(Receiver { edges, all, recorder, proxies: proxies.clone(), store, mesh }, proxies)
 }
 
 /// `ExportMetricsServiceRequest` with its resources still encoded.
@@ -100,14 +113,64 @@ struct Export(Receiver);
 
 impl UnaryService<ExportRequest> for Export {
     type Response = ExportMetricsServiceResponse;
-    type Future = Ready<Result<Response<Self::Response>, Status>>;
+    type Future = BoxFuture<Response<Self::Response>, Status>;
 
     fn call(&mut self, request: Request<ExportRequest>) -> Self::Future {
-        ready(self.0.export(&request))
+        match self.0.read_advice(&request) {
+            Ok(Some(advice)) => Box::pin(self.0.clone().distribute(advice)),
+            Ok(None) => Box::pin(ready(self.0.export(&request))),
+            Err(status) => Box::pin(ready(Err(status))),
+        }
     }
 }
 
 impl Receiver {
+    /// `None` unless the request is a valid report of an advisor.
+    fn read_advice(&self, request: &Request<ExportRequest>) -> Result<Option<Advice>, Status> {
+        let Some(resource) = request.get_ref().resource_metrics.first() else { return Ok(None) };
+        let resource = ResourceMetrics(resource);
+        let Some(list) = resource.attribute(ADVISOR_ATTRIBUTE) else { return Ok(None) };
+        let Some((id, node)) = resource.attribute(PROXY_ID).zip(resource.attribute(NODE)) else { return Ok(None) };
+        if !resource.is_complete() {
+            return Ok(None);
+        }
+        let (proxy, service) = self.proxies.authenticate(request, id, node)?;
+
+        let entries = symptoms::decode(list);
+        let state = self.store.current();
+        let report = self.symptom_report(&StateView::untracked(&state), &proxy, &entries);
+        Ok(Some(Advice {
+            service,
+            report: SymptomReport { is_from_advisor: true, ..report },
+            degraded: advice::degraded(&entries),
+            counts: advice::counts(resource.metrics().flatten()),
+        }))
+    }
+
+    /// Applies advice on all servers. Those of version 0.4 refuse the call, and leave the endpoints as they are.
+    async fn distribute(self, advice: Advice) -> Result<Response<ExportMetricsServiceResponse>, Status> {
+        self.edges.apply(advice.clone());
+        let delivery = weft_tasks::spawn(async move {
+            self.all.ask_with_own(ADVICE, &advice, ADVICE_DELIVERY_MAX, || ()).await;
+        });
+
+        drop(tokio::time::timeout(ADVICE_RESPONSE_MAX, delivery).await);
+        Ok(Response::new(ExportMetricsServiceResponse::default()))
+    }
+
+    fn symptom_report(&self, view: &StateView<'_>, proxy: &ProxyId, entries: &[SickInstance]) -> SymptomReport {
+        let endpoints = symptoms::endpoints(entries, |cluster| Callee::in_state(cluster, &self.mesh, view));
+        SymptomReport { node: proxy.node.clone(), id: proxy.id.clone(), endpoints, ..SymptomReport::default() }
+    }
+
+    /// Takes what the advisor of a proxy has counted during the interval of the proxy's report.
+    fn advisor_counts(&self, proxy: &ProxyId, interval: Duration) -> Increases {
+        // If this server has got the previous report too, no other server has used any of the counts.
+        let has_previous = self.edges.outcomes.lock().has_previous_report(proxy, interval, weft_host::now());
+        let covered = if has_previous { Duration::MAX } else { interval };
+        self.edges.pending.lock().take(proxy, covered, Instant::now())
+    }
+
     fn export(&self, request: &Request<ExportRequest>) -> Result<Response<ExportMetricsServiceResponse>, Status> {
         let mut rejected = 0;
         let mut interval_ms = None;
@@ -138,10 +201,22 @@ impl Receiver {
             let mut report = Report::read(metrics);
             let registration = view.own_service(&proxy.node, &proxy.id);
             report.set_stated_interval(resource.attribute(REPORT_INTERVAL_ATTRIBUTE));
+
+            let advisor_counts = self.advisor_counts(&proxy, report.interval());
+            for (name, increase) in &advisor_counts {
+                let point = Point::increase(*increase);
+                if !outcomes.takes(name, &point) {
+                    report.add(name, &point);
+                }
+            }
+
+            let entries = symptoms::decode(resource.attribute(ATTRIBUTE).unwrap_or_default());
+            let symptoms = SymptomReport { shed: outcomes.shed, ..self.symptom_report(&view, &proxy, &entries) };
             self.edges.outcomes.lock().record(&view, &proxy, (outcomes, report.interval), weft_host::now());
             rejected += report.rejected;
 
-            let plain = std::mem::take(&mut report.plain);
+            let mut plain = std::mem::take(&mut report.plain);
+            plain.values_mut().for_each(ClusterReport::count_abandoned);
             let (mut calls, is_in_canary) = self.calls(
                 &view,
                 (&proxy, registration.as_ref().map(|registration| registration.value.kind)),
@@ -155,6 +230,9 @@ impl Receiver {
             interval_ms =
                 registration.and_then(|registration| report_interval::of_proxy(&view, &registration.value, is_judged));
             let calls = Calls { next: interval_ms.map(Duration::from_millis), ..calls };
+
+            let ttl = calls.interval.max(calls.next.unwrap_or_default()).max(Duration::from_secs(1)) * 2;
+            self.edges.symptoms.lock().record(&calls.caller, symptoms, ttl, Instant::now());
             self.edges.table.lock().record(calls, weft_host::now());
         }
 
@@ -183,6 +261,7 @@ impl Receiver {
             report.clusters.clear();
         }
         failover::assign(&mut report.clusters, |used| failover::aggregates(&self.mesh, view, proxy, used));
+        report.clusters.values_mut().for_each(ClusterReport::count_abandoned);
 
         let mut callees = BTreeMap::<Callee, (Counts, u64)>::new();
         let mut subsets = BTreeMap::<_, Counts>::new();

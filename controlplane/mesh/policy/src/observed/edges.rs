@@ -55,7 +55,7 @@ pub struct TrafficStats {
     pub requests: u64,
     /// The rate of requests.
     pub requests_per_second: Option<f64>,
-    /// Responses with a status of 5xx, failed gRPC calls, and failed connections to TCP services.
+    /// Responses with a status of 5xx, failed gRPC calls, abandoned requests, and failed connections to TCP services.
     pub errors: u64,
     /// The share of failed calls, from 0 to 1.
     pub error_rate: Option<f64>,

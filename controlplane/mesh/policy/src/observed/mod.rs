@@ -4,6 +4,7 @@ mod access_logs;
 mod edges;
 mod outcomes;
 pub mod proxies;
+mod symptoms;
 mod trial;
 
 pub use access_logs::{
@@ -15,4 +16,5 @@ pub use edges::{
     RemoteService, TrafficStats,
 };
 pub use outcomes::{CallCounts, ClusterOutcomes, OutcomesQuery, ProxyOutcomes, Sample};
+pub use symptoms::{CalledTarget, SickEndpoint, SymptomReport};
 pub use trial::{JudgedRequests, TrialCounts, TrialPair};

@@ -74,6 +74,9 @@ pub struct CallCounts {
     /// The detected requests whose connection has ended before a response. They count in no other field.
     #[serde(skip_serializing_if = "is_zero")]
     pub unanswered: u32,
+    /// The requests that their clients gave up after an unusually long wait. They count in no other field.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub abandoned: u32,
     pub bytes_received: u32,
 }
 
