@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use weft_calls::ServersAsked;
+use weft_host::SYMPTOMS;
 use weft_mesh::call::{CallView, Caller, Ruling};
 use weft_mesh::peers;
 use weft_model::acl::{AccessLevel, Permission};
@@ -15,8 +16,10 @@ use weft_model::intention::Action;
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, GoDuration, ServiceName, rfc3339};
 use weft_policy::observed::{
-    EdgePoint, EdgeQuery, EdgeSummary, Incoming, ObservedEdge, ObservedService, RemoteService, TrafficStats,
+    EdgePoint, EdgeQuery, EdgeSummary, Incoming, ObservedEdge, ObservedService, RemoteService, SymptomReport,
+    TrafficStats,
 };
+use weft_policy::verdicts::sick::{self, SickRow};
 use weft_policy::verdicts::{Health, protocol, unused};
 use weft_policy::{suggest, topology};
 use weft_state::StateView;
@@ -36,6 +39,9 @@ pub(super) const WINDOW_MAX: Duration = Duration::from_secs(3600);
 
 /// The number of healthy edges in a brief answer. It covers all pairs of the 20 services that the overview draws.
 const BRIEF_EDGES: usize = 400;
+
+/// How long a server may take to list the symptoms that proxies report.
+const SYMPTOMS_WAIT: Duration = Duration::from_millis(500);
 
 /// The sum of the selected edges for each step of a window.
 #[derive(Serialize)]
@@ -68,7 +74,9 @@ struct PointRow {
 /// Returns the sums of each edge and of each service in a window.
 pub(crate) async fn summary(call: ApiCall) -> ApiResult {
     let query = with_incoming(&call, query(&call, WINDOW_USUAL)?).await;
-    let mut summary = call.host.server()?.edges.summary(query.clone()).await;
+    let server = call.host.server()?;
+    let (mut summary, symptoms) =
+        futures::join!(server.edges.summary(query.clone()), server.all.ask(SYMPTOMS, &(), SYMPTOMS_WAIT));
 
     let state = call.host.store.current();
     let view = StateView::untracked(&state);
@@ -86,6 +94,12 @@ pub(crate) async fn summary(call: ApiCall) -> ApiResult {
         unused::intentions(&view, &query, &summary, weft_host::now(), &|need| judge.filter.allows(need))
     };
 
+    // Servers of version 0.4 refuse the call, and `summary` already names the silent ones.
+    let reports = SymptomReport::merge(symptoms.split().0);
+    let local = &call.host.agent.node.datacenter;
+    let mut sick_instances = sick::find(&view, local, &reports, &|need| judge.filter.shows(need));
+    sick_instances.retain(|row| selects(&query, row));
+
     let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
     Ok(Answer::json(EdgesAnswer {
         window: query.window.as_millis(),
@@ -97,10 +111,17 @@ pub(crate) async fn summary(call: ApiCall) -> ApiResult {
         incoming: incoming.into_iter().map(|(name, edge)| judge.row(edge, Some(name))).collect(),
         remote_services: remote_services.into_iter().map(remote).collect(),
         not_known,
+        sick_instances,
         total: total.into(),
         unused_not_known: unused.as_ref().err().map(ToString::to_string),
         unused: Some(unused.unwrap_or_default()),
     }))
+}
+
+fn selects(query: &EdgeQuery, row: &SickRow) -> bool {
+    query.service.as_ref().is_none_or(|service| row.service == *service || row.callers.contains(service))
+        && query.from.as_ref().is_none_or(|from| row.callers.contains(from))
+        && query.to.as_ref().is_none_or(|to| row.service == *to)
 }
 
 /// Keeps the busiest edges, the troubled ones, and those from gateways, which have no other metrics.

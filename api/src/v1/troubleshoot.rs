@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 use weft_calls::AllServers;
 use weft_host::pool::Queue;
-use weft_host::{OUTCOMES, PLAIN_CALLERS, REFUSALS};
+use weft_host::{OUTCOMES, PLAIN_CALLERS, REFUSALS, SYMPTOMS};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::GoDuration;
 use weft_model::acl::AccessLevel;
@@ -23,7 +23,7 @@ use weft_policy::diagnosis::report::{Cause, Diagnosis, Step, Verdict};
 use weft_policy::diagnosis::{self, ACKNOWLEDGE_MAX, Case, Observations, PLAIN_MAX};
 use weft_policy::explain::Explanation;
 use weft_policy::observed::proxies::{ProxyRow, SyncState};
-use weft_policy::observed::{OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals};
+use weft_policy::observed::{OutcomesQuery, ProxyOutcomes, RefusalQuery, Refusals, SymptomReport};
 use weft_state::{State, StateView};
 
 use super::bypasses::Coverage;
@@ -311,8 +311,9 @@ impl Inquiry {
         let refused =
             RefusalQuery { window: REFUSALS_WINDOW, from: Some(asked.from.clone()), ..RefusalQuery::default() };
         let plain = RefusalQuery { window: PLAIN_MAX, to: Some(asked.to.clone()), ..RefusalQuery::default() };
-        let (outcomes, refusals, strangers, plain_callers) = futures::join!(
+        let (outcomes, symptoms, refusals, strangers, plain_callers) = futures::join!(
             servers.ask(OUTCOMES, query, ANSWER_MAX),
+            servers.ask(SYMPTOMS, &(), ANSWER_MAX),
             servers.ask(REFUSALS, &refused, ANSWER_MAX),
             servers.ask(REFUSALS, &plain, ANSWER_MAX),
             servers.ask(PLAIN_CALLERS, &plain, ANSWER_MAX)
@@ -327,6 +328,7 @@ impl Inquiry {
             now: weft_host::now(),
             waited: self.begun.elapsed(),
             outcomes: ProxyOutcomes::merge(outcomes.concat()),
+            symptoms: SymptomReport::merge(symptoms.split().0),
             refusals,
             refused_strangers: strangers.filter(|refusal| refusal.pair.from.is_none()).collect(),
             plain_callers: plain_callers.split().0.into_iter().flat_map(|answer| answer.callers).collect(),

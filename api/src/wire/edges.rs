@@ -9,6 +9,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_policy::observed::TrafficStats;
 use weft_policy::suggest::Need;
 use weft_policy::verdicts::Health;
+use weft_policy::verdicts::sick::SickRow;
 use weft_policy::verdicts::unused::{self, UnusedRow};
 
 /// The sums of each edge and of each service in a window.
@@ -36,6 +37,9 @@ pub struct EdgesAnswer {
     pub incoming: Vec<EdgeRow>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remote_services: Vec<RemoteRow>,
+    /// The instances that proxies report as sick now, whatever the window. Faults come first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sick_instances: Vec<SickRow>,
     /// The datacenters whose calls to this one are missing, at least in part, with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub not_known: BTreeMap<Datacenter, String>,

@@ -26,17 +26,30 @@ pub(super) struct Series<'a> {
 pub(super) type Symptom = fn(&CallCounts) -> u32;
 
 impl CallCounts {
+    /// Whether the calls are requests, and not TCP connections.
+    const fn are_requests(&self) -> bool {
+        self.requests > 0 || self.abandoned > 0
+    }
+
+    const fn without_response(&self) -> u32 {
+        self.unanswered.saturating_add(self.abandoned)
+    }
+
     /// The requests, or for TCP the connections.
     pub(super) fn calls(&self) -> u32 {
         let connections = self.connections.saturating_add(self.without_endpoint).saturating_add(self.overflows);
-        let calls = if self.requests > 0 { self.requests.saturating_add(self.unanswered) } else { connections };
+        let calls =
+            if self.are_requests() { self.requests.saturating_add(self.without_response()) } else { connections };
         calls.max(self.grpc_errors)
     }
 
     pub(super) fn errors(&self) -> u32 {
         let of_connections = self.connect_failures.saturating_add(self.without_endpoint).saturating_add(self.overflows);
-        let errors =
-            if self.requests > 0 { self.server_errors.saturating_add(self.unanswered) } else { of_connections };
+        let errors = if self.are_requests() {
+            self.server_errors.saturating_add(self.without_response())
+        } else {
+            of_connections
+        };
         errors.max(self.grpc_errors)
     }
 
@@ -83,7 +96,7 @@ impl Sample {
     /// `3 of 5 requests, reported 2 s ago`.
     pub(super) fn share(&self, count: u32) -> String {
         let all = self.counts.calls().max(1);
-        let unit = if self.counts.requests > 0 { "requests" } else { "connections" };
+        let unit = if self.counts.are_requests() { "requests" } else { "connections" };
         format!("{} of {all} {unit}, reported {} s ago", count.min(all), self.age.as_secs())
     }
 }

@@ -21,6 +21,7 @@ mod protocols;
 pub mod proxy;
 pub mod report;
 mod routes;
+mod symptoms;
 mod traffic;
 
 use std::collections::BTreeSet;
@@ -43,7 +44,7 @@ use weft_state::{Instance, StateView};
 use crate::diagnosis::report::{Cause, Diagnosis, Step, StepStatus, Verdict};
 use crate::explain::{Explanation, Leg, Question};
 use crate::observed::proxies::{ProxyResources, ProxyRow, SyncState};
-use crate::observed::{PlainCaller, ProxyOutcomes, Refusal};
+use crate::observed::{PlainCaller, ProxyOutcomes, Refusal, SymptomReport};
 
 pub use caller::called_name;
 pub use evidence::{may_change, refusals_due};
@@ -88,6 +89,7 @@ pub struct Observations {
     /// The resources of one connected proxy of the caller.
     pub resources: Option<ProxyResources>,
     pub outcomes: Vec<ProxyOutcomes>,
+    pub symptoms: Vec<SymptomReport>,
     /// The refused calls of the caller, newest first.
     pub refusals: Vec<Refusal>,
     /// The refused connections without an identity, and the admitted ones.
@@ -123,6 +125,7 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     let needs_calls = reads_called && !has(&steps, StepStatus::Failed);
     if needs_calls {
         steps.extend(traffic::check(case));
+        steps.extend(symptoms::notes(case));
         steps.extend(plain::check(case));
     }
     steps.extend(intentions::last_refusal(case));

@@ -10,7 +10,7 @@ use weft_state::Instance;
 use super::application::Delivery;
 use super::evidence::{self, Series, Symptom, find};
 use super::fix::quoted;
-use super::{Case, caller, filters, has, instances, intentions, limits, placed, protocols, routes};
+use super::{Case, caller, filters, has, instances, intentions, limits, placed, protocols, routes, symptoms};
 use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::Question;
 use crate::observed::{CallCounts, Sample};
@@ -310,7 +310,16 @@ impl<'a> Traffic<'a> {
             return Some(limits::circuit_breaker(case, &series.proxy, &share));
         }
 
+        if is_current && let Some(step) = self.abandoned(series, counts) {
+            return Some(step);
+        }
+
         // The application, as its sidecar sees it.
+        if counts.errors() > 0
+            && let Some(step) = symptoms::overload(case, target)
+        {
+            return Some(step);
+        }
         if let Some(step) = delivery.hanging()
             && counts.lacks_answer()
             && is_current
@@ -346,6 +355,17 @@ impl<'a> Traffic<'a> {
         // Otherwise the calls are lost on the way, unless the report predates a fix or the application has errors.
         let step = self.lost(series, sample)?;
         (sample.since >= self.fixed && !delivery.has_errors()).then_some(step)
+    }
+
+    /// Reports that clients give up their requests, if most failed calls end that way.
+    fn abandoned(&self, series: &Series<'_>, counts: &CallCounts) -> Option<Step> {
+        if counts.abandoned <= counts.failures() / 2 {
+            return None;
+        }
+
+        let share = self.share(series, |counts| counts.abandoned)?;
+        let message = format!("{} has not answered in time ({share})", self.case.name(self.target));
+        Some(Step::failed(Cause::NoAnswer, message, "The callers have given up. Find out why the application is slow."))
     }
 
     /// Blames a filter of the called sidecar for refused requests: JWT validation, ExtAuthz or a rate limit.

@@ -1,6 +1,7 @@
 //! What counts as failing, degraded and unused. The answers of the API carry these verdicts, and clients show them.
 
 pub mod protocol;
+pub mod sick;
 pub mod unused;
 
 use serde::{Deserialize, Serialize};

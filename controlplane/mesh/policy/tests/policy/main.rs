@@ -11,5 +11,6 @@ mod prove;
 mod remembered;
 mod routes;
 mod settings;
+mod sick_instances;
 mod side_effects;
 mod topology;

@@ -1,0 +1,124 @@
+//! Finds the registered instances behind the addresses that proxies call.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use weft_mesh::bridges::Bridges;
+use weft_mesh::{ProxyId, endpoints};
+use weft_model::Datacenter;
+use weft_model::catalog::{ContainerPlaces, ServiceKind};
+use weft_model::discovery_chain::Target;
+use weft_model::replication::{Listing, Origin};
+use weft_state::{Instance, StateView};
+
+use super::InstanceName;
+use crate::observed::CalledTarget;
+
+pub(super) struct Locator<'a> {
+    view: &'a StateView<'a>,
+    local: &'a Datacenter,
+    /// Many proxies report the same address.
+    found: BTreeMap<(CalledTarget, SocketAddr, Option<Bridges>), Option<InstanceName>>,
+}
+
+impl<'a> Locator<'a> {
+    pub(super) const fn new(view: &'a StateView<'a>, local: &'a Datacenter) -> Self {
+        Self { view, local, found: BTreeMap::new() }
+    }
+
+    /// The instance of a target, or the gateway on the way to it, that `caller` reaches at an address.
+    pub(super) fn instance_at(
+        &mut self,
+        target: &CalledTarget,
+        address: SocketAddr,
+        caller: &ProxyId,
+    ) -> Option<InstanceName> {
+        let view = self.view;
+        let bridges = Bridges::of(view, caller);
+        let found = self.found.entry((target.clone(), address, bridges.clone()));
+        found.or_insert_with(|| listening_at(&candidates(view, target), address, bridges.as_ref()).map(name)).clone()
+    }
+
+    /// The instances of a target that get calls; `None` if its service has no instances at all.
+    pub(super) fn all_instances(&self, called: &CalledTarget) -> Option<Vec<InstanceName>> {
+        let origin = origin(called);
+        let datacenter = if origin.is_some() { &called.datacenter } else { self.local };
+        let whole = Target { service: called.service.clone(), datacenter: datacenter.clone(), ..Target::default() };
+        if endpoints::instances(self.view, origin.as_ref(), &whole).is_empty() {
+            return None;
+        }
+
+        let target = Target { subset: called.subset.clone(), ..whole };
+        let instances = endpoints::instances(self.view, origin.as_ref(), &target);
+        Some(instances.iter().filter(|(_, weight)| weight.is_some()).map(|(instance, _)| name(instance)).collect())
+    }
+}
+
+/// A sidecar has the name of its application.
+pub(super) fn name(instance: &Instance) -> InstanceName {
+    let service = &instance.service.value;
+    let id = match &service.proxy {
+        Some(proxy) if !proxy.destination_service_id.is_empty() => proxy.destination_service_id.as_str().into(),
+        Some(_) | None => service.id.clone(),
+    };
+    let identity = service.proxy_identity().unwrap_or(&service.name);
+    InstanceName { id, node: instance.node.value.name.clone(), service: identity.clone() }
+}
+
+fn origin(target: &CalledTarget) -> Option<Origin> {
+    if target.datacenter.is_empty() { None } else { Some(Origin::Datacenter(target.datacenter.clone())) }
+}
+
+/// All instances to which a proxy may connect to call a target.
+fn candidates(view: &StateView<'_>, target: &CalledTarget) -> Vec<Instance> {
+    let Some(origin) = origin(target) else {
+        // A terminating gateway calls the applications themselves.
+        return [view.connect_instances(&target.service), view.instances(&target.service)].concat();
+    };
+
+    let mut candidates = view.instances_of(ServiceKind::MeshGateway);
+    candidates.extend(view.imported(&origin, &Listing::MeshGateways));
+    candidates.extend(view.imported(&origin, &Listing::Connect(target.service.clone())));
+    candidates
+}
+
+fn listening_at<'a>(
+    candidates: &'a [Instance],
+    address: SocketAddr,
+    bridges: Option<&Bridges>,
+) -> Option<&'a Instance> {
+    let listens = |instance: &Instance, ip| sockets(instance, bridges).contains(&(ip, address.port()));
+    if let Some(instance) = candidates.iter().find(|instance| listens(instance, Some(address.ip()))) {
+        return Some(instance);
+    }
+
+    // Only the proxy knows the address of a host name, so the port has to identify the instance.
+    let with_host_name = Vec::from_iter(candidates.iter().filter(|instance| listens(instance, None)));
+    if let [instance] = with_host_name[..] { Some(instance) } else { None }
+}
+
+/// The addresses and ports at which an instance can be reached. `None` stands for a host name.
+fn sockets(instance: &Instance, bridges: Option<&Bridges>) -> Vec<(Option<IpAddr>, u16)> {
+    let service = &instance.service.value;
+    let node = &instance.node.value;
+    let host = if service.address.is_empty() { &node.address } else { &service.address };
+    let ip = host.parse().ok();
+    let ports = service.ports.iter().map(|named| named.port).chain([service.port]);
+    let mut sockets = Vec::new();
+
+    if let Some(places) = ContainerPlaces::of(service) {
+        for port in ports {
+            let bridged = bridges.and_then(|bridges| bridges.reach(&node.name, &places, port));
+            sockets.extend(bridged.map(|socket| (Some(socket.ip()), socket.port())));
+            sockets.extend(places.published_for(port).map(|published| (published.address.or(ip), published.host_port)));
+        }
+        return sockets;
+    }
+
+    let (wan_host, default_wan_port) = service.wan_address(node);
+    for port in ports {
+        let wan_port = if port == service.port { default_wan_port } else { port };
+        sockets.extend([(ip, port), (wan_host.parse().ok(), wan_port)]);
+    }
+    sockets
+}

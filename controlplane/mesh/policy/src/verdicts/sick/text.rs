@@ -1,0 +1,69 @@
+//! Describes a sick instance in the words that all commands and the web UI show.
+
+use weft_state::wire::OpenEnum;
+
+use super::{InstanceName, InstanceRemedy, InstanceSymptom, SickRow};
+
+/// The most instances in one message.
+const NAMES_MAX: usize = 3;
+
+/// `api: api-2 on n2 does not answer; ejected (seen by 2 callers for 12 s, 7 attempts lost)`.
+pub(super) fn message(row: &SickRow) -> String {
+    let symptom = match &row.symptom {
+        OpenEnum::Known(InstanceSymptom::Unreachable) => "is unreachable",
+        OpenEnum::Known(InstanceSymptom::Failing) => "answers with errors",
+        OpenEnum::Known(InstanceSymptom::Hanging) => "does not answer",
+        OpenEnum::Known(InstanceSymptom::Slow) => "is slow",
+        OpenEnum::Known(InstanceSymptom::Overloaded) => "is overloaded",
+        OpenEnum::Unknown(name) => name,
+    };
+    let remedy = match &row.remedy {
+        OpenEnum::Known(InstanceRemedy::Ejected) => "ejected",
+        OpenEnum::Known(InstanceRemedy::FailedOver) => "calls fail over",
+        OpenEnum::Known(InstanceRemedy::Probing) => "being probed for recovery",
+        OpenEnum::Known(InstanceRemedy::NoAlternative) => "still called, for lack of an alternative",
+        OpenEnum::Known(InstanceRemedy::Shedding) => "its sidecar sheds requests",
+        OpenEnum::Unknown(name) => name,
+    };
+    format!("{}: {} {symptom}; {remedy} ({})", service(row), subject(row), evidence(row))
+}
+
+fn service(row: &SickRow) -> String {
+    let mut text = row.service.to_string();
+    if !row.subset.is_empty() {
+        text += &format!("[{}]", row.subset);
+    }
+    if !row.datacenter.is_empty() {
+        text += &format!(" in {}", row.datacenter);
+    }
+    if !row.peer.is_empty() {
+        text += &format!(" at peer {}", row.peer);
+    }
+    text
+}
+
+fn subject(row: &SickRow) -> String {
+    let placed = |instance: &InstanceName| {
+        let role = if instance.service == row.service { "" } else { "the gateway " };
+        format!("{role}{} on {}", instance.id, instance.node)
+    };
+    let names = Vec::from_iter(row.instances.iter().take(NAMES_MAX).map(placed)).join(", ");
+
+    match row.instances.len() {
+        0 if row.all_instances => "the whole service".to_owned(),
+        0 => "an instance".to_owned(),
+        1 => names,
+        2..=NAMES_MAX => format!("the whole service ({names})"),
+        count => format!("the whole service ({names} and {} more)", count - NAMES_MAX),
+    }
+}
+
+fn evidence(row: &SickRow) -> String {
+    if row.remedy.is(InstanceRemedy::Shedding) {
+        return format!("{} in its last report", row.lost);
+    }
+
+    let callers = if row.proxies == 1 { "caller" } else { "callers" };
+    let attempts = if row.lost == 1 { "attempt" } else { "attempts" };
+    format!("seen by {} {callers} for {} s, {} {attempts} lost", row.proxies, row.seconds, row.lost)
+}

@@ -1,0 +1,102 @@
+//! The reports of proxies name sick instances, and only lost calls make them faults.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use weft_model::acl::{AccessLevel, Permission, permission};
+use weft_policy::observed::{CalledTarget, SickEndpoint, SymptomReport};
+use weft_policy::verdicts::sick::{self, SickRow};
+use weft_resilience::health::Symptom::{self, Failing, Hanging, Slow};
+use weft_resilience::report::Remedy::{self, Ejected, FailedOver, NoAlternative, Probing};
+use weft_state::{State, StateView};
+
+use crate::large_mesh::{after, sidecars};
+
+/// The port of `api-1`.
+const SECOND: Option<u16> = Some(20_001);
+
+#[test]
+fn each_instance_has_one_row_for_all_callers() {
+    let reports = [
+        report("web-2", endpoint(SECOND, Hanging, Ejected, 3)),
+        report("web-3", endpoint(SECOND, Slow, Probing, 4)),
+        report("web-3", endpoint(None, Slow, FailedOver, 0)),
+        SymptomReport { node: "n1".into(), id: "api-0".into(), shed: 9, ..SymptomReport::default() },
+    ];
+    let wanted = [
+        "api: api-0 on n1 is overloaded; its sidecar sheds requests (9 in its last report)",
+        "api: api-1 on n1 does not answer; ejected (seen by 2 callers for 2 s, 7 attempts lost)",
+        "api: the whole service (api-0 on n1, api-1 on n1) is slow; calls fail over (seen by 1 caller for 2 s, 0 attempts lost)",
+    ];
+    assert_eq!(Vec::from_iter(rows(&reports, &|_| true).into_iter().map(|row| row.message)), wanted);
+}
+
+#[test]
+fn only_lost_calls_make_a_fault() {
+    let quiet = |seconds| SickEndpoint { quiet: Duration::from_secs(seconds), ..endpoint(SECOND, Failing, Probing, 5) };
+    let cases = [
+        (endpoint(SECOND, Failing, Ejected, 5), Some(true)),
+        (endpoint(None, Hanging, NoAlternative, 5), Some(true)),
+        (endpoint(None, Failing, FailedOver, 5), Some(true)),
+        // Long polls.
+        (endpoint(SECOND, Hanging, Ejected, 0), Some(false)),
+        (endpoint(None, Hanging, NoAlternative, 0), None),
+        (SickEndpoint { seconds: 600, ..endpoint(None, Hanging, Probing, 0) }, Some(false)),
+        // One client whose requests always fail.
+        (endpoint(None, Failing, NoAlternative, 50), Some(false)),
+        // A caller that has become idle.
+        (quiet(5), Some(true)),
+        (quiet(20), Some(false)),
+        (quiet(60), None),
+    ];
+
+    for (endpoint, wanted) in cases {
+        let found = rows(&[report("web-2", endpoint.clone())], &|_| true);
+        assert_eq!(found.first().map(|row| row.fault), wanted, "{endpoint:?}");
+    }
+}
+
+#[test]
+fn deregistered_instances_services_and_callers_have_no_row() {
+    let target = CalledTarget { service: "gone".into(), ..CalledTarget::default() };
+    let reports = [
+        report("web-2", endpoint(Some(20_009), Failing, Ejected, 5)),
+        report("web-3", SickEndpoint { target, ..endpoint(None, Hanging, FailedOver, 5) }),
+        report("web-9", endpoint(SECOND, Failing, Ejected, 5)),
+    ];
+    assert!(rows(&reports, &|_| true).is_empty());
+}
+
+#[test]
+fn a_row_needs_the_service_and_its_names_need_the_node() {
+    let reports = [report("web-2", endpoint(SECOND, Failing, Ejected, 5))];
+    let of_api = permission::service("api", AccessLevel::Read);
+    assert!(rows(&reports, &|need| *need != of_api).is_empty());
+
+    let found = rows(&reports, &|need| *need == of_api);
+    assert!(found[0].instances.is_empty());
+    assert!(found[0].message.starts_with("api: an instance answers with errors"));
+}
+
+#[test]
+fn the_newest_report_of_a_proxy_counts() {
+    let aged = |seconds| vec![SymptomReport { age: Duration::from_secs(seconds), ..SymptomReport::default() }];
+    let merged = SymptomReport::merge(vec![aged(5), aged(1), aged(3)]);
+    assert_eq!(Vec::from_iter(merged.iter().map(|report| report.age.as_secs())), [1]);
+}
+
+fn rows(reports: &[SymptomReport], allows: &dyn Fn(&Permission) -> bool) -> Vec<SickRow> {
+    let registration = sidecars(["api", "api", "web", "web"].map(|name| (name.to_owned(), "db".to_owned())));
+    let state = after(&State::default(), [registration]);
+    sick::find(&StateView::new(&state), &"dc1".into(), reports, allows)
+}
+
+fn report(proxy: &str, endpoint: SickEndpoint) -> SymptomReport {
+    SymptomReport { node: "n1".into(), id: proxy.into(), endpoints: vec![endpoint], ..SymptomReport::default() }
+}
+
+fn endpoint(port: Option<u16>, symptom: Symptom, remedy: Remedy, lost: u32) -> SickEndpoint {
+    let target = CalledTarget { service: "api".into(), ..CalledTarget::default() };
+    let address = port.map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+    SickEndpoint { target, address, symptom, remedy, seconds: 2, lost, quiet: Duration::ZERO }
+}
