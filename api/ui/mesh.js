@@ -41,12 +41,15 @@ export const HEALTHS = ['failing', 'degraded', 'unknown', 'recovered', 'healthy'
  */
 export function join(dc, topology, edges, refusals, isFiltered) {
   const metrics = new Map(edges?.Services.map((row) => [row.Name, row]));
+  const faults = (edges?.SickInstances ?? []).filter((row) => row.Fault && !row.Datacenter && !row.Peer);
+  const withSickInstance = new Set(faults.map((row) => row.Service));
   /** @type {Map<string, Service>} */
   const services = new Map();
   for (const row of topology?.Services ?? []) {
     const seen = metrics.get(row.Name);
     const id = JSON.stringify([row.Name]);
-    services.set(id, { id, name: row.Name, group: groupOf(row), row, metrics: seen, ...health(row, seen) });
+    const verdict = health(row, seen, withSickInstance.has(row.Name));
+    services.set(id, { id, name: row.Name, group: groupOf(row), row, metrics: seen, ...verdict });
   }
   const egress = new Set(topology?.EgressDestinations);
   const service = (name, datacenter, peer) => {
@@ -148,17 +151,19 @@ export function refusedPairs(refusals) {
 }
 
 /** @returns {{health: Health, reason?: string}} the worse of what the checks and the callers say */
-function health({ State, Status, Instances, Passing }, metrics) {
+function health({ State, Status, Instances, Passing }, metrics, hasSickInstance = false) {
   const [byChecks, byErrors] = [State ?? healthOfStatus(Status), healthOfErrors(metrics)];
   const reasons = [
     byChecks !== 'healthy' && `${Passing} of ${Instances} instances pass their checks`,
     hasErrors(metrics) && `${percent(metrics.ErrorRate)} of the calls fail`,
     byErrors === 'recovered' &&
       `${percent(metrics.ErrorRate)} of the calls failed, but those of the last minute succeed`,
+    hasSickInstance && 'proxies report a sick instance',
     metrics?.Unobserved && 'no proxy counts its requests',
   ];
   const byEvidence = metrics?.Unobserved ? 'unknown' : 'healthy';
-  return { health: worst([byChecks, byErrors, byEvidence]), reason: reasons.filter(Boolean).join('; ') };
+  const bySymptoms = hasSickInstance ? 'degraded' : 'healthy';
+  return { health: worst([byChecks, byErrors, bySymptoms, byEvidence]), reason: reasons.filter(Boolean).join('; ') };
 }
 
 /** @param {Service} service */

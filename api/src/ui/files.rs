@@ -60,6 +60,7 @@ pub(super) const FILES: &[(&str, &[u8])] = files! {
     "parts/remembered.js",
     "parts/rollout.js",
     "parts/search.js",
+    "parts/sick.js",
     "parts/states.js",
     "parts/table.js",
     "parts/tap.js",

@@ -17,6 +17,7 @@ import { machineSummary } from '../parts/machines.js';
 import { mark, nodeLink, serviceLink, some } from '../parts/marks.js';
 import { picture } from '../parts/picture.js';
 import { inForce, shownProxies } from '../parts/rollout.js';
+import { sickSection } from '../parts/sick.js';
 import { noneInNamespace, shown } from '../parts/states.js';
 import { table } from '../parts/table.js';
 import {
@@ -67,6 +68,7 @@ export function overview() {
       ${missingMetrics(edges)}
       ${notInMesh()}
       ${troubled(mesh, topology.value?.OmitsCalls)}
+      ${sickSection(edges.value, inNamespace)}
       ${canarySection()}
       ${grantSection()}
       ${

@@ -17,6 +17,7 @@ import { networkSection } from '../parts/networks.js';
 import { foremost, omitted, picture } from '../parts/picture.js';
 import { rememberedSection, socket } from '../parts/remembered.js';
 import { proxyTable, shownProxies } from '../parts/rollout.js';
+import { sickSection } from '../parts/sick.js';
 import { empty, note, shown } from '../parts/states.js';
 import { table } from '../parts/table.js';
 import { tapView } from '../parts/tap.js';
@@ -108,6 +109,7 @@ function traffic(name) {
     const recent = endpoints.refusals({ window: currentWindow(), service: name }).value?.Recent ?? [];
     return html`
       ${canaryNote(name)} ${missingMetrics(edges)} ${edges.value ? silence(own) : nothing}
+      ${sickSection(edges.value, (service) => service === name)}
       ${own.row?.Mesh && !isGateway(own.row) && own.row.Protocol === 'tcp' ? note('', html`<p>${protocolNote(own)}</p>`) : nothing}
       ${edges.value ? signalSection(own, coveredText(edges.value)) : nothing}
       ${own.metrics?.Ports ? section('Ports', portTable(own.metrics), windowText()) : nothing}

@@ -9,6 +9,7 @@ use weft_client::{Client, HttpFlags, Json, ServiceArg};
 use weft_model::catalog::ServiceKind;
 use weft_policy::observed::TrafficStats;
 use weft_policy::verdicts::Health;
+use weft_policy::verdicts::sick::SickRow;
 
 use crate::kubeconfig::Connection;
 use crate::labels;
@@ -81,8 +82,11 @@ impl Stat {
         }
 
         let has_fault = all.iter().any(|service| service.state == Health::Failing);
-        let text =
-            listing(&all, connection) + &hints(&services, &edges.typed) + &traffic_stats::incomplete(&edges.typed);
+        let sick = sick_instances(&all, &edges.typed);
+        let text = listing(&all, connection)
+            + &sick_lines(&sick)
+            + &hints(&services, &edges.typed)
+            + &traffic_stats::incomplete(&edges.typed);
 
         let mut json = json!({
             "Window": edges.raw["Window"],
@@ -93,6 +97,9 @@ impl Stat {
         });
         if !remote.is_empty() {
             json["RemoteServices"] = remote.into_iter().map(|service| service.json).collect();
+        }
+        if !sick.is_empty() {
+            json["SickInstances"] = json!(sick);
         }
         if !edges.typed.not_known.is_empty() {
             json["NotKnown"] = json!(edges.typed.not_known);
@@ -201,6 +208,10 @@ fn local_row(name: &str, edges: &Json<EdgesAnswer>, topology: &Topology) -> Opti
             state = state.without_evidence();
         }
     }
+    if edges.typed.sick_instances.iter().any(|row| row.fault && row.is_local() && row.service.as_str() == name) {
+        state = Health::of_service(state, Health::Degraded);
+    }
+
     let instances = registered.map_or(0, |service| service.instances);
     let passing = registered.map_or(0, |service| service.passing);
 
@@ -233,6 +244,24 @@ fn protocol(registered: Option<&ServiceRow>, called: Option<&CalledRow>) -> Stri
         Some(CalledRow { unobserved: true, .. }) => "unknown".to_owned(),
         Some(_) | None => registered.map_or_else(|| "-".to_owned(), |service| service.protocol.clone()),
     }
+}
+
+/// The sick instances of the listed services.
+fn sick_instances<'a>(services: &[&Row], edges: &'a EdgesAnswer) -> Vec<&'a SickRow> {
+    let is_listed = |row: &&SickRow| {
+        let name = labels::placed(row.service.as_str(), Some(&row.datacenter), Some(&row.peer));
+        services.iter().any(|service| service.name == name)
+    };
+    edges.sick_instances.iter().filter(is_listed).collect()
+}
+
+fn sick_lines(rows: &[&SickRow]) -> String {
+    let mut text = String::new();
+    for row in rows {
+        let sign = if row.fault { '✕' } else { '!' };
+        text += &format!("{sign} {}\n", output::printable(&row.message));
+    }
+    text
 }
 
 /// Says why services lack requests.

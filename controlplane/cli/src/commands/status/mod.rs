@@ -79,9 +79,11 @@ async fn read(connection: &Connection) -> Result<Report, Failure> {
     if let Ok(edges) = &traffic.edges {
         report.parts.extend(parts::reports(edges));
     }
+    let instances = traffic.edges.as_ref().ok().and_then(parts::sick_instances);
     report.add("Services", traffic.edges, |edges| {
         Some(if are_services_hidden { parts::hidden() } else { parts::services(&topology, edges, &traffic.newest) })
     });
+    report.parts.extend(instances);
     report.add("Proxies", traffic.proxies, parts::proxies);
     report.add("Refused", traffic.refusals, parts::refusals);
 
@@ -152,6 +154,7 @@ impl Traffic {
     fn retain(&mut self, is_shown: impl Fn(&ServiceName) -> bool) {
         self.newest.edges.retain(|edge| is_shown(&edge.from) || is_shown(&edge.to));
         if let Ok(answer) = &mut self.edges {
+            answer.sick_instances.retain(|row| is_shown(&row.service) || row.callers.iter().any(&is_shown));
             answer.edges.retain(|edge| is_shown(&edge.from) || is_shown(&edge.to));
         }
         if let Ok(answer) = &mut self.refusals {

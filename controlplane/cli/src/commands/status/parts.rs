@@ -254,6 +254,25 @@ fn command_for_calls(edges: &EdgesAnswer, newest: &EdgesAnswer) -> String {
     }
 }
 
+/// A line with the gravest of the instances that proxies report as sick.
+pub(super) fn sick_instances(edges: &EdgesAnswer) -> Option<Part> {
+    let (first, others) = edges.sick_instances.split_first()?;
+    let state = if first.fault { State::Failing } else { State::Note };
+
+    let mut summary = first.message.clone();
+    if !others.is_empty() {
+        summary += &format!("; and {} more", others.len());
+    }
+
+    let next = match first.callers.first() {
+        Some(caller) if others.is_empty() && first.peer.is_empty() => {
+            troubleshoot(caller.as_str(), first.service.as_str())
+        }
+        Some(_) | None => "weft stat".to_owned(),
+    };
+    Some(Part { name: "Instances", ..Part::new(state, summary).then(next) })
+}
+
 fn troubleshoot(from: &str, to: &str) -> String {
     format!("weft troubleshoot {} {}", quoted(from), quoted(to))
 }
@@ -419,6 +438,16 @@ mod tests {
     fn line(part: Option<Part>) -> String {
         part.map(|part| format!("{} {} | {}", part.state.sign(), part.summary, part.next.unwrap_or_default()))
             .unwrap_or_default()
+    }
+
+    #[test]
+    fn a_sick_instance_fails_the_status_only_if_it_is_a_fault() {
+        let row = |fault: bool| json!({"Service": "api", "Callers": ["web"], "Fault": fault, "Message": "api-2 hangs"});
+        let of_rows = |rows: &[Value]| line(sick_instances(&parse_value(&json!({"SickInstances": rows})).unwrap()));
+
+        assert_eq!(of_rows(&[]), "");
+        assert_eq!(of_rows(&[row(false)]), "! api-2 hangs | weft troubleshoot web api");
+        assert_eq!(of_rows(&[row(true), row(false)]), "✕ api-2 hangs; and 1 more | weft stat");
     }
 
     #[test]
