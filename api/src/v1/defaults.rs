@@ -24,7 +24,7 @@ pub(crate) fn list(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
         primary: state.place().map_or(own, |place| &place.primary).clone(),
         created_with: state.created_with().to_string(),
         can_adopt: state.level() >= feature::SETTINGS,
-        settings: settings.into_iter().map(SettingRow::from).collect(),
+        settings: settings.into_iter().map(|setting| SettingRow::new(setting, state.level())).collect(),
         unreported_clusters: unreported.map(|(cluster, _)| cluster).collect(),
         other_datacenters: state.other_members(),
     }))

@@ -52,13 +52,17 @@ pub struct SettingRow {
     pub risk: Option<String>,
     /// Whether adopting replaces the cluster's default of this setting.
     pub adoptable: bool,
+    /// Whether `cluster-defaults` cannot have this setting until all servers of the datacenter are upgraded.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_upgrade: bool,
     /// What to prepare before adopting the default, or why it is never adopted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub caution: Option<String>,
 }
 
-impl From<InForce> for SettingRow {
-    fn from(setting: InForce) -> Self {
+impl SettingRow {
+    /// Describes a setting of a cluster with this feature level.
+    pub(crate) fn new(setting: InForce, level: u32) -> Self {
         let about = setting.row.about();
         let caution = match about.adoption {
             Adoption::Safe => None,
@@ -73,6 +77,7 @@ impl From<InForce> for SettingRow {
             summary: about.summary.to_owned(),
             risk: setting.risk().map(str::to_owned),
             adoptable: setting.is_adoptable(),
+            needs_upgrade: setting.cluster.is_none() && level < about.level(),
             caution,
             value: setting.value,
             kubernetes_cluster: setting.cluster,

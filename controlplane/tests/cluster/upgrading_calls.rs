@@ -134,12 +134,7 @@ async fn a_cluster_that_is_upgraded_and_adopted_under_load_has_the_settings_of_a
         mesh.server(server, None).await;
     }
     let too_early = adopt(&mesh.cluster.servers[0]).await;
-    let release_can_adopt = mesh.cluster.servers[2].ask("/v1/weft/operator/defaults").await.is_ok();
-    if release_can_adopt {
-        assert!(too_early.code == 0 && too_early.stdout.contains("Nothing was written"), "{}", too_early.stderr);
-    } else {
-        assert!(too_early.code == 1 && too_early.stderr.contains("upgrade all servers"), "{}", too_early.stderr);
-    }
+    assert!(too_early.code == 1 && too_early.stderr.contains("upgrade all servers"), "{}", too_early.stderr);
 
     mesh.server(2, None).await;
     for agent in [0, 1] {

@@ -7,7 +7,9 @@
 
 use crate::acl::{AclOp, Policy, Rules};
 use crate::catalog::{Proxy, Service};
-use crate::config_entry::{ConfigEntry, InlineCertificate, Invariant, Kind, ServiceIntentions, ServiceResolver};
+use crate::config_entry::{
+    ConfigEntry, InlineCertificate, Invariant, Kind, ServiceDefaults, ServiceIntentions, ServiceResolver,
+};
 use crate::datacenter::FederationOp;
 use crate::intention::Permission;
 use crate::peering::PeeringOp;
@@ -178,6 +180,10 @@ pub(crate) const VERSION_0_5: u32 = 14;
 
 /// The feature level that a server needs to join a cluster which a recovery has given a new incarnation.
 pub const INCARNATIONS: u32 = VERSION_0_5;
+
+/// The feature level from which a service may choose whether instances with a silent agent are its last resort,
+/// and the revocation of an agent's token names its machine.
+pub const LAST_RESORT: u32 = VERSION_0_5;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
@@ -394,6 +400,15 @@ pub const FEATURES: &[Feature] = &[
     },
     // Each server stores the incarnation beside its log.
     Feature { level: INCARNATIONS, name: "incarnations of a recovered cluster", is_written_by: |_| false },
+    Feature { level: LAST_RESORT, name: "LastResort in service-defaults", is_written_by: uses_last_resort },
+    // An older server would refuse each later edit of the entry. It stores a copy unchanged, so that needs no level.
+    Feature {
+        level: VERSION_0_5,
+        name: "adaptive_resilience in cluster-defaults",
+        is_written_by: |command| {
+            writes_entry(command, |entry| entry.kind() == Kind::ClusterDefaults && entry.level() >= VERSION_0_5)
+        },
+    },
 ];
 
 /// Whether a command names a grant, or writes an ACL rule or an invariant about grants.
@@ -409,6 +424,14 @@ fn uses_grants(command: &Command) -> bool {
         || copies(command, |row| matches!(row, Row::Entry(entry) if excepts(&entry.value)))
         || matches!(command, Command::Acl(op) if matches!(&**op, AclOp::PolicySet { policy, .. } if has_rule(policy)))
         || copies(command, |row| matches!(row, Row::Policy(policy) if has_rule(&policy.value)))
+}
+
+fn uses_last_resort(command: &Command) -> bool {
+    fn has_field(entry: &ConfigEntry) -> bool {
+        entry.document::<ServiceDefaults>().is_some_and(|defaults| defaults.last_resort.is_some())
+    }
+    writes_entry(command, has_field)
+        || copies(command, |row| matches!(row, Row::Entry(entry) if has_field(&entry.value)))
 }
 
 fn uses_traffic_fields(command: &Command) -> bool {

@@ -619,6 +619,12 @@ spec:
               http2BetweenSidecars:
                 type: boolean
                 description: Whether sidecars call this `http` service with HTTP/2. Not part of Consul.
+              lastResort:
+                type: boolean
+                description: >-
+                  Whether instances whose agent is silent get the calls that no healthy instance
+                  or failover target can take; by default the setting `adaptive_resilience`. Not
+                  part of Consul.
               portProtocols:
                 type: object
                 additionalProperties:

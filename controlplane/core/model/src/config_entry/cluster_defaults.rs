@@ -32,6 +32,11 @@ impl Entry for ClusterDefaults {
         }
     }
 
+    fn level(&self) -> u32 {
+        let rows = self.settings.keys().filter_map(|key| settings::find(key));
+        rows.map(|row| row.about().level()).max().unwrap_or(0)
+    }
+
     fn validate(&self, faults: &mut Faults) {
         if self.name != CLUSTER_DEFAULTS_NAME {
             faults

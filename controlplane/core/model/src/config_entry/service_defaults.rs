@@ -11,7 +11,7 @@ use super::shared::{self, is_default};
 use super::{Entry, ExternalAuthorization, RateLimits, UpstreamConfig, envoy_extension};
 use crate::catalog::{Expose, MeshGateway, Meta, ProxyMode, TransparentProxy};
 use crate::faults::Faults;
-use crate::feature::{ENTRY_ADDITIONS, OUTSIDE, SEVERAL_PORTS};
+use crate::feature::{ENTRY_ADDITIONS, LAST_RESORT, OUTSIDE, SEVERAL_PORTS};
 use crate::intention::DefaultPolicy;
 use crate::names::namespace;
 use crate::time::GoDuration;
@@ -79,6 +79,10 @@ pub struct ServiceDefaults {
     /// Whether sidecars call this `http` service with HTTP/2. Not part of Consul.
     #[serde(rename = "HTTP2BetweenSidecars", skip_serializing_if = "is_default")]
     pub http2_between_sidecars: bool,
+    /// Whether instances whose agent is silent get the calls that no healthy instance or failover target can take; by
+    /// default the setting `adaptive_resilience`. Not part of Consul.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_resort: Option<bool>,
     /// The protocols of single ports, by the name of the port. Not part of Consul.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub port_protocols: BTreeMap<String, String>,
@@ -142,6 +146,9 @@ impl Entry for ServiceDefaults {
     }
 
     fn level(&self) -> u32 {
+        if self.last_resort.is_some() {
+            return LAST_RESORT;
+        }
         if self.outside.is_some() || self.destination.as_ref().is_some_and(|destination| destination.is_beyond_consul())
         {
             return OUTSIDE;

@@ -159,6 +159,13 @@ impl<T: SettingValue> Row for Setting<T> {
 }
 
 impl About {
+    /// The feature level from which all servers accept this setting in `cluster-defaults`.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        let added = table::ADDED_ROWS.iter().find(|(key, _)| *key == self.key);
+        added.map_or(crate::feature::SETTINGS, |(_, level)| *level)
+    }
+
     /// The values of this setting in a map, under any spelling of its key. `null` and `""` count as not set.
     fn values_in<'a>(&self, config: &'a Map<String, Value>) -> Vec<&'a Value> {
         let usual = config.get(self.key);

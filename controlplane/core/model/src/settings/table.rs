@@ -4,6 +4,10 @@ use super::{
     About, Adoption, CallerAddress, Days, Destinations, DirectCalls, Field, Networks, PerSecond, Protection,
     ProxyProgram, Release, ReportInterval, Row, Scope, Setting,
 };
+use crate::feature::VERSION_0_5;
+
+/// The rows that are newer than the `cluster-defaults` entry, with their feature levels.
+pub(super) const ADDED_ROWS: &[(&str, u32)] = &[(ADAPTIVE_RESILIENCE.about.key, VERSION_0_5)];
 
 /// Declares a constant for each row, and lists them all in `TABLE`, so that no row can be missing there.
 macro_rules! table {
@@ -298,6 +302,25 @@ table! {
         },
         first_default: false,
         later_defaults: &[(Release::V0_3, true)],
+        consul_default: Some(false),
+        protection: None,
+    };
+
+    ADAPTIVE_RESILIENCE: bool = Setting {
+        about: About {
+            key: "adaptive_resilience",
+            scope: Scope::Proxy,
+            summary: "Proxies avoid slow, flaky and frozen instances, send undelivered requests to another \
+                instance, end an overload, and call instances whose agent is silent as a last resort.",
+            page: "resilience.md",
+            adoption: Adoption::Caution(
+                "The built-in proxy repeats a failed GET or HEAD request once, and a failover also starts when \
+                instances are slow or flaky. A service that must get no calls without its agent needs \
+                LastResort = false. An Envoy that an earlier version has started needs a restart.",
+            ),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_5, true)],
         consul_default: Some(false),
         protection: None,
     };

@@ -105,6 +105,9 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("cluster-defaults", "Name", 13, "{}"),
     ("cluster-defaults", "Meta", 13, "{}"),
     ("cluster-defaults", "Settings", 13, "{}"),
+    ("cluster-defaults", "a setting of 0.4", 13, r#"{"Settings": {"connect_retries": true}}"#),
+    ("cluster-defaults", "a setting of 0.5", 14, r#"{"Settings": {"AdaptiveResilience": false}}"#),
+    ("service-defaults", "LastResort", 14, r#"{"LastResort": false}"#),
     ("http-route", "a rule without matches", 11, r#"{"Rules": [{}]}"#),
 ];
 

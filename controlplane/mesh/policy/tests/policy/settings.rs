@@ -35,6 +35,7 @@ const RELEASED_DEFAULTS: &str = r#"
     count_plain_requests false false false true true
     allow_long_responses false false true true true
     connect_retries false false true true true
+    adaptive_resilience false false false false true
     keep_promoted_canaries false false true true true
     list_namespaces false false true true true
     csr_max_per_second 50 2500 2500 2500 2500
@@ -67,6 +68,12 @@ fn released_defaults_stay_as_they_were() {
             assert_eq!((setting.value, setting.source), (setting.row.default_json(release), Source::Release));
         }
     }
+}
+
+#[test]
+fn a_new_row_has_a_new_feature_level() {
+    let known_to_0_4 = settings::of_cluster().filter(|row| row.about().level() <= Release::V0_4.level());
+    assert_eq!(known_to_0_4.count(), 20, "add the row to ADDED_ROWS, and to FEATURES");
 }
 
 #[test]

@@ -59,6 +59,8 @@ impl Adopt {
             return output::finish("The servers have no old default to replace. Nothing was written.");
         }
 
+        check_versions(&datacenters, &of_entry)?;
+
         let steps = [step(&client, &of_entry).await?];
         let plan = transaction::dry_run(transaction::request(&client, &steps), &steps).await?;
         output::print(&changes::plan(&plan.typed))?;
@@ -110,6 +112,20 @@ async fn read_federation(client: &Client) -> Result<Vec<Answer>, Failure> {
         )));
     }
     Ok(all)
+}
+
+/// Refuses a setting that a server of any datacenter does not know. That server would apply it only after its upgrade.
+fn check_versions(datacenters: &[Answer], adopted: &[&SettingRow]) -> Result<(), Failure> {
+    for Answer { datacenter, settings, .. } in datacenters {
+        let is_known = |key: &str| settings.iter().any(|setting| setting.key == key && !setting.needs_upgrade);
+        if let Some(unknown) = adopted.iter().find(|setting| !is_known(&setting.key)) {
+            return Err(Failure::new(format!(
+                "Nothing was written: upgrade all servers of {datacenter} before you adopt {}, or name only other settings",
+                unknown.key
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn is_for_entry(setting: &SettingRow) -> bool {
@@ -168,4 +184,25 @@ async fn rollback_command(client: &Client, own: &Answer) -> Result<String, Failu
         return Ok(format!("weft rollback {revision}"));
     }
     Ok(format!("weft rollback {revision} --datacenter {}", own.primary))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_waits_for_the_servers_of_all_datacenters() {
+        let row = |key: &str| SettingRow { key: key.to_owned(), ..SettingRow::default() };
+        let datacenter = |settings| Answer { settings, ..Answer::default() };
+
+        let upgraded = || vec![row("old"), row("new")];
+        let mixed = vec![row("old"), SettingRow { needs_upgrade: true, ..row("new") }];
+        let older = vec![row("old")];
+
+        for (secondary, can_adopt) in [(upgraded(), true), (mixed, false), (older, false)] {
+            let federation = [datacenter(upgraded()), datacenter(secondary)];
+            assert!(check_versions(&federation, &[&row("old")]).is_ok());
+            assert_eq!(check_versions(&federation, &[&row("old"), &row("new")]).is_ok(), can_adopt);
+        }
+    }
 }
