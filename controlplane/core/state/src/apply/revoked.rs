@@ -64,6 +64,13 @@ impl Txn {
             common.subject = format!("machine {node}");
             common.group_token = before.acl.machines.get(node).and_then(Machine::group_token);
         }
+        // The node stays in the catalog, and its agent falls silent. Its instances must not become a last resort.
+        if let Deletion::Token(accessor) = deletion
+            && before.level >= weft_model::feature::LAST_RESORT
+            && let Some((node, _)) = before.acl.machines.iter().find(|(_, machine)| machine.agent_token == *accessor)
+        {
+            common.subject = format!("machine {node}");
+        }
 
         for accessor in before.tokens_deleted_by(deletion) {
             let mut row = RevokedHolder { accessor: Some(accessor), ..common.clone() };

@@ -9,7 +9,7 @@ use weft_model::acl::{AclOp, AuthMethod, MachineGrant, MachineOp, MachineRequest
 use weft_model::ca::{CaRoot, CaState, Revocation};
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::{Federation, FederationOp};
-use weft_model::feature::{LEVEL, REVOCABLE_LEAVES};
+use weft_model::feature::{LAST_RESORT, LEVEL, REVOCABLE_LEAVES};
 use weft_model::peering::{PeerCluster, PeeringOp};
 use weft_model::replication::{Change, Feed, Origin, Row};
 use weft_model::revocation::{
@@ -90,6 +90,24 @@ fn the_removal_of_a_machine_also_revokes_its_former_tokens() {
     world.run(RevocationOp::Delete { deletion, closes: Closes::All, elsewhere: None }.into()).unwrap();
     assert_eq!(world.state.revocations_keeping_connections(), 0);
     assert_eq!((world.view().machines().len(), revoked_of(&world, "web")), (0, 2));
+}
+
+#[test]
+fn the_revocation_of_an_agents_token_names_its_machine() {
+    // Older servers apply the same entry, and name no machine.
+    for (level, expected) in [(LAST_RESORT, true), (LAST_RESORT - 1, false)] {
+        let mut world = cluster(level);
+        let secret = SecretHash([1; 32]);
+        let grant = MachineGrant { secret, expires: EXPIRY, ..MachineGrant::default() };
+        world.run(MachineOp::Invite { node: "n1".into(), grant }.into()).unwrap();
+
+        let request = MachineRequest { node: "n1".into(), root: "1".into(), agent_token: secret, ..Default::default() };
+        world.run(MachineOp::Join { secret, request, accessor: id(1), datacenter: "dc1".into() }.into()).unwrap();
+        world.run(issue(1, "web")).unwrap();
+
+        world.run(deletion(1, None)).unwrap();
+        assert_eq!(world.state.revocation(holder(id(1))).unwrap().is_of_machine(&"n1".into()), expected);
+    }
 }
 
 #[test]
