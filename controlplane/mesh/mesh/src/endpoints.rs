@@ -1,4 +1,4 @@
-//! The healthy endpoints of a discovery chain target, in this datacenter or elsewhere.
+//! The endpoints of a discovery chain target, in this datacenter or elsewhere: the healthy ones, or else its last resort.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -17,7 +17,7 @@ use weft_state::{Instance, StateView};
 
 use crate::bridges::ContainerEndpoint;
 use crate::mesh_gateways::{GatewayMode, described, origin};
-use crate::{Mesh, Notice, destinations, queries};
+use crate::{Mesh, Notice, destinations, last_resort, queries};
 
 /// The key in the metadata of a sidecar whose instance is being removed, but still serves.
 pub const TERMINATING: &str = "weft-terminating";
@@ -32,6 +32,8 @@ pub struct Endpoints {
     pub containers: Vec<ContainerEndpoint>,
     /// Notices about healthy instances of the target that have no usable address.
     pub notices: Vec<Notice>,
+    /// Whether the calls depend on instances or gateways whose agent is silent. Healthy failover targets then come first.
+    pub is_last_resort: bool,
 }
 
 /// One endpoint: the proxy of an instance, the instance itself if it is Connect-native, or a mesh gateway.
@@ -74,10 +76,33 @@ pub(crate) enum Network {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "PascalCase", default)]
 pub struct InstanceCount {
-    /// The instances that proxies call.
+    /// The healthy instances, which proxies call.
     pub healthy: usize,
     /// The number of all instances.
     pub all: usize,
+    /// While none is healthy: the instances that proxies can call although their agent is silent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_resort: Option<usize>,
+}
+
+/// The instances that get a weight.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tier {
+    Healthy,
+    /// Also those to which the [`last_resort`] applies.
+    LastResort,
+}
+
+impl InstanceCount {
+    /// Whether proxies have an instance to call.
+    #[must_use]
+    pub const fn takes_calls(self) -> bool {
+        self.healthy > 0 || self.last_resort.is_some()
+    }
+
+    fn without_healthy(last_resort: usize, all: usize) -> Self {
+        Self { healthy: 0, all, last_resort: (last_resort > 0).then_some(last_resort) }
+    }
 }
 
 impl Network {
@@ -92,6 +117,17 @@ impl Endpoints {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.list.is_empty() && self.names.is_empty()
+    }
+
+    /// These endpoints, or the last resort if no caller can reach any of them.
+    pub(crate) fn or_last_resort(self, last_resort: impl FnOnce() -> Self) -> Self {
+        let has_any = |endpoints: &Self| !endpoints.is_empty() || !endpoints.containers.is_empty();
+        if has_any(&self) {
+            return self;
+        }
+
+        let last_resort = last_resort();
+        if has_any(&last_resort) { Self { is_last_resort: true, ..last_resort } } else { self }
     }
 
     /// The default ports of those instances that have no critical check.
@@ -147,7 +183,7 @@ impl Endpoints {
         let endpoint = |((ip, port), (weight, locality))| Endpoint { ip, port, weight, locality };
         let named = |((host, port), (weight, locality))| Named { host, port, weight, locality };
         let list = by_address.into_iter().map(endpoint).collect();
-        Self { list, names: by_name.into_iter().map(named).collect(), containers, notices }
+        Self { list, names: by_name.into_iter().map(named).collect(), containers, notices, is_last_resort: false }
     }
 }
 
@@ -162,7 +198,7 @@ fn refused_address(instance: &Instance) -> Option<Notice> {
 #[must_use]
 pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> InstanceCount {
     if let Some(Endpoints { list, .. }) = plain(local, target) {
-        return InstanceCount { healthy: list.len(), all: list.len() };
+        return InstanceCount { healthy: list.len(), all: list.len(), last_resort: None };
     }
     let origin = origin(target, local);
     let instances = instances(view, origin.as_ref(), target);
@@ -175,7 +211,14 @@ pub fn count(view: &StateView<'_>, local: &Datacenter, target: &Target) -> Insta
         let has_neighbours = network == Network::Lan && service.is_container();
         weight.is_some() && (has_neighbours || place_in(network, service, &instance.node.value, &target.port).is_ok())
     };
-    InstanceCount { healthy: instances.iter().filter(is_called).count(), all: instances.len() }
+
+    let healthy = instances.iter().filter(is_called).count();
+    if healthy > 0 {
+        return InstanceCount { healthy, all: instances.len(), last_resort: None };
+    }
+
+    let last_resort = instances_in(Tier::LastResort, view, origin.as_ref(), target);
+    InstanceCount::without_healthy(last_resort.iter().filter(is_called).count(), instances.len())
 }
 
 /// The endpoints that a terminating gateway calls for `target`: the healthy instances without a sidecar, if there are any.
@@ -184,9 +227,13 @@ pub fn outside_mesh(view: &StateView<'_>, target: &Target) -> Endpoints {
     if let Some(addresses) = destinations::endpoints(view, target) {
         return addresses;
     }
-    let (with_sidecar, without) = applications(view, target);
-    // Callers of other datacenters cannot know that the gateway has no such instance.
-    Endpoints::of(if without.is_empty() { with_sidecar } else { without }, &target.port, Network::Lan)
+
+    let of_tier = |tier| {
+        let (with_sidecar, without) = applications(tier, view, target);
+        // Callers of other datacenters cannot know that the gateway has no such instance.
+        Endpoints::of(if without.is_empty() { with_sidecar } else { without }, &target.port, Network::Lan)
+    };
+    of_tier(Tier::Healthy).or_last_resort(|| of_tier(Tier::LastResort))
 }
 
 /// The instances behind the terminating gateways of a target in this datacenter; `None` unless all its calls pass one.
@@ -198,15 +245,20 @@ pub fn terminated(view: &StateView<'_>, target: &Target) -> Option<InstanceCount
 /// Counts the instances that a terminating gateway has for `target`.
 pub(crate) fn count_outside_mesh(view: &StateView<'_>, target: &Target) -> InstanceCount {
     let destination = view.service_defaults(target.service.as_str()).and_then(|defaults| defaults.destination);
-    let Endpoints { list, names, .. } = outside_mesh(view, target);
-    let healthy = destination.map_or(list.len() + names.len(), |destination| destination.sockets().count());
-    InstanceCount { healthy, all: select(view, target, view.instances(&target.service)).len().max(healthy) }
+    let Endpoints { list, names, is_last_resort, .. } = outside_mesh(view, target);
+    let called = destination.map_or(list.len() + names.len(), |destination| destination.sockets().count());
+    let all = select(view, target, view.instances(&target.service)).len().max(called);
+
+    if is_last_resort {
+        return InstanceCount::without_healthy(called, all);
+    }
+    InstanceCount { healthy: called, all, last_resort: None }
 }
 
 type Weighted = Vec<(Instance, Option<u32>)>;
 
-/// The healthy instances of a target's service: those with a sidecar, and those without one.
-fn applications(view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
+/// The callable instances of a target's service: those with a sidecar, and those without one.
+fn applications(tier: Tier, view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
     let proxies = view.connect_instances(&target.service);
     let with_sidecar: BTreeSet<_> = proxies
         .iter()
@@ -218,9 +270,14 @@ fn applications(view: &StateView<'_>, target: &Target) -> (Weighted, Weighted) {
     let mut instances = view.instances(&target.service);
     instances
         .retain(|instance| instance.service.value.kind == ServiceKind::Typical && is_in(instance, &target.datacenter));
-    let healthy = select(view, target, instances).into_iter().filter(|(_, weight)| weight.is_some());
+    if tier == Tier::LastResort {
+        for instance in &mut instances {
+            last_resort::admit(view, None, &target.service, instance);
+        }
+    }
+    let callable = select(view, target, instances).into_iter().filter(|(_, weight)| weight.is_some());
 
-    healthy.partition(|(instance, _)| {
+    callable.partition(|(instance, _)| {
         with_sidecar.contains(&(&instance.node.value.name, instance.service.value.id.as_str()))
     })
 }
@@ -253,7 +310,9 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
     }
 
     let lacks_port = instances.is_empty() && !target.port.is_empty() && target.selection.is_none();
-    let mut direct = Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
+    let of_instances = |instances| Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
+    let mut direct = of_instances(instances)
+        .or_last_resort(|| of_instances(instances_in(Tier::LastResort, view, origin.as_ref(), target)));
     if lacks_port {
         direct.notices.extend(unknown_port(view, origin.as_ref(), target));
     }
@@ -261,7 +320,7 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         return direct;
     }
 
-    // The target is remote and healthy, and its calls pass mesh gateways.
+    // The target is remote and has instances to call, and its calls pass mesh gateways.
     if target.selection.as_ref().is_some_and(|selection| !selection.backend.is_known_to_gateways()) {
         let reason = "mesh gateways cannot choose the instances of a backend without a ServiceSubset";
         let notices = vec![Notice::new(format!("calls to {}", described(target)), reason)];
@@ -276,8 +335,11 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         return Endpoints { notices: vec![Notice::new(about, reason)], ..Endpoints::default() };
     }
 
-    let gateway_origin = if mode == GatewayMode::Remote { origin.as_ref() } else { None };
-    mesh.gateways(view, gateway_origin).value.clone()
+    let remote = mesh.gateways(view, origin.as_ref());
+    let mut first_hop =
+        if mode == GatewayMode::Remote { remote.value.clone() } else { mesh.gateways(view, None).value.clone() };
+    first_hop.is_last_resort |= direct.is_last_resort || remote.value.is_last_resort;
+    first_hop
 }
 
 fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
@@ -338,11 +400,21 @@ pub(crate) fn locality(service: &Service, node: &Node) -> Option<Locality> {
     Locality::read(&service.meta).or_else(|| Locality::read(&node.meta))
 }
 
-/// The mesh instances of a discovery chain target, each with its load balancing weight; `None` if proxies must not call
-/// it. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
+/// The mesh instances of a discovery chain target, each with its load balancing weight; `None` unless it is
+/// healthy. A subset that the service's resolver does not define, or whose filter is invalid, has no instances.
 #[must_use]
 pub fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Vec<(Instance, Option<u32>)> {
+    instances_in(Tier::Healthy, view, origin, target)
+}
+
+fn instances_in(tier: Tier, view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Weighted {
     let mut candidates = connect_instances(view, origin, target);
+    if tier == Tier::LastResort {
+        for instance in &mut candidates {
+            last_resort::admit(view, origin, &target.service, instance);
+        }
+    }
+
     let mut target = target.clone();
     if let Some(selection) = target.selection.take() {
         candidates.retain_mut(|instance| admit(view, &selection, origin, &target.port, instance));
@@ -358,7 +430,7 @@ pub fn instances(view: &StateView<'_>, origin: Option<&Origin>, target: &Target)
     let gateways = selected.iter().filter(|(instance, _)| is_terminating_gateway(instance)).count();
     let is_mixed = gateways > 0 && gateways < selected.len();
     if origin.is_none() && is_mixed {
-        let (_, without_sidecar) = applications(view, target);
+        let (_, without_sidecar) = applications(tier, view, target);
         if without_sidecar.is_empty() {
             selected.retain(|(instance, _)| !is_terminating_gateway(instance));
         }

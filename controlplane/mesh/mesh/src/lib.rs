@@ -24,6 +24,7 @@ pub mod endpoints;
 pub mod exposed_checks;
 pub mod gateway;
 mod literal_matches;
+pub mod last_resort;
 pub mod memo;
 mod mesh;
 pub mod mesh_gateways;

@@ -244,12 +244,12 @@ impl Mesh {
         self.imported_routes.read(view, &(peer.to_owned(), service.clone()), read)
     }
 
-    /// The healthy endpoints of a discovery chain target.
+    /// The healthy endpoints of a discovery chain target, or else its last resort.
     pub fn endpoints(&self, view: &StateView<'_>, target: &Target) -> Arc<Derived<Endpoints>> {
         self.endpoints_through(view, target, GatewayMode::None)
     }
 
-    /// The healthy endpoints to which proxies connect to call a target in this mesh gateway mode.
+    /// The endpoints to which proxies connect to call a target in this mesh gateway mode.
     pub fn endpoints_through(
         &self,
         view: &StateView<'_>,
@@ -259,7 +259,7 @@ impl Mesh {
         self.endpoints.read(view, &(target.clone(), mode), |view| endpoints::endpoints(self, view, target, mode))
     }
 
-    /// The healthy mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
+    /// The usable mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
     pub fn gateways(&self, view: &StateView<'_>, origin: Option<&Origin>) -> Arc<Derived<Endpoints>> {
         self.gateways.read(view, &origin.cloned(), |view| mesh_gateways::endpoints(view, origin))
     }

@@ -13,6 +13,7 @@ use weft_model::replication::{Listing, Origin};
 use weft_state::{Instance, StateView};
 
 use crate::endpoints::{Endpoints, Network};
+use crate::last_resort;
 
 /// The mesh gateways through which a proxy calls a target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,7 +87,15 @@ pub fn instances(view: &StateView<'_>, origin: Option<&Origin>) -> Vec<Instance>
     }
 }
 
-/// The healthy ones among the [`instances`], at the addresses at which this datacenter reaches them.
+/// The healthy ones among the [`instances`], or else the last resort, at the addresses at which this datacenter reaches them.
 pub(crate) fn endpoints(view: &StateView<'_>, origin: Option<&Origin>) -> Endpoints {
-    Endpoints::of_healthy(instances(view, origin), Network::to(origin))
+    let network = Network::to(origin);
+    Endpoints::of_healthy(instances(view, origin), network).or_last_resort(|| {
+        let mut gateways = instances(view, origin);
+        for gateway in &mut gateways {
+            let service = gateway.service.value.name.clone();
+            last_resort::admit(view, origin, &service, gateway);
+        }
+        Endpoints::of_healthy(gateways, network)
+    })
 }

@@ -210,14 +210,21 @@ impl Topology<'_> {
         let local = &self.mesh.scope().datacenter;
         let is_up = |target: &Target| {
             let mode = GatewayMode::of(view, local, target, self.calls.gateway_mode(call));
-            endpoints::count(view, local, target).healthy > 0 && Outage::on_way(self.mesh, view, target, mode).is_none()
+            endpoints::count(view, local, target).takes_calls()
+                && Outage::on_way(self.mesh, view, target, mode).is_none()
+        };
+        let is_last_resort = |target: &Target| {
+            let mode = GatewayMode::of(view, local, target, self.calls.gateway_mode(call));
+            self.mesh.endpoints_through(view, target, mode).value.is_last_resort
         };
         let refuses = |target: &Target| self.calls.guard(&target.service).refuses_handshake(&end.from, &target.port);
         let hidden = hidden_from(self.mesh, view, &end.from);
 
         let mut taken = Vec::from_iter(end.table.targets_of(leg));
         if taken.len() > 1 {
-            taken = call::taken(&taken, TargetStates { is_up: &is_up, refuses: &refuses, hidden: &hidden }).targets;
+            let states =
+                TargetStates { is_up: &is_up, is_last_resort: &is_last_resort, refuses: &refuses, hidden: &hidden };
+            taken = call::taken(&taken, states).targets;
         }
         if taken.is_empty() { vec![&leg.target] } else { taken }
     }

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_mesh::Mesh;
 use weft_mesh::memo::Memo;
 use weft_mesh::peers::{exported_target, local_target};
+use weft_mesh::{Mesh, last_resort};
 use weft_model::catalog::{Locality, Meta, Node, Proxy, Service, ServiceKind, ServicePort};
 use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
@@ -157,7 +157,12 @@ impl Selection for Exported {
     fn instances(&self, view: &StateView<'_>, listing: &Listing) -> Vec<ImportedInstance> {
         let gateways = || self.gateways.read(view, &(), |view| view.instances_of(ServiceKind::MeshGateway));
         match listing {
-            Listing::MeshGateways => gateways().value.iter().map(gateway).collect(),
+            Listing::MeshGateways => {
+                let export = |found: &Instance| {
+                    if is_last_resort(view, found) { as_last_resort(gateway(found)) } else { gateway(found) }
+                };
+                gateways().value.iter().map(export).collect()
+            }
             Listing::Connect(name) => self.mesh_endpoints(view, name, &gateways().value),
             Listing::Service(name) => {
                 let instances = view.instances(name);
@@ -172,7 +177,7 @@ impl Selection for Exported {
 }
 
 impl Exported {
-    /// One endpoint for each mesh gateway. It is critical while the gateway has no instance to which it could forward.
+    /// One endpoint for each mesh gateway. It is critical while the gateway has no healthy instance to which it could forward.
     fn mesh_endpoints(&self, view: &StateView<'_>, name: &ServiceName, gateways: &[Instance]) -> Vec<ImportedInstance> {
         let local = &self.mesh.scope().datacenter;
         let peering = view.peering(&self.peer);
@@ -189,9 +194,10 @@ impl Exported {
         let published = peering.iter().filter_map(|peering| peering.value.routes.get(name));
         let main = published.flat_map(weft_mesh::peers::default_targets).map(|to| local_target(view, local, &to, ""));
         let main: BTreeSet<_> = main.filter(|target| !view.connect_instances(&target.service).is_empty()).collect();
-        let is_served = if main.is_empty() { &targets } else { &main }
-            .iter()
-            .any(|target| !self.mesh.endpoints(view, target).value.is_empty());
+        let deciding = if main.is_empty() { &targets } else { &main };
+        let mut served: Vec<_> = deciding.iter().map(|target| self.mesh.endpoints(view, target)).collect();
+        served.retain(|endpoints| !endpoints.value.is_empty());
+        let has_healthy = served.iter().any(|endpoints| !endpoints.value.is_last_resort);
 
         let ports = sidecars.iter().flat_map(|instance| &instance.service.value.ports);
         let ports: BTreeMap<_, _> = ports.map(|port| (port.name.to_ascii_lowercase(), port)).collect();
@@ -205,7 +211,15 @@ impl Exported {
                 proxy: Some(Box::new(Proxy { destination_service_name: name.clone(), ..Proxy::default() })),
                 ..Service::clone(&of_gateway)
             };
-            with_check(node, service, if is_served { status(instance) } else { CheckStatus::Critical })
+
+            let is_gateway_healthy = status(instance) != CheckStatus::Critical;
+            if has_healthy && is_gateway_healthy {
+                return with_check(node, service, status(instance));
+            }
+
+            let critical = with_check(node, service, CheckStatus::Critical);
+            let takes_calls = !served.is_empty() && (is_gateway_healthy || is_last_resort(view, instance));
+            if takes_calls { as_last_resort(critical) } else { critical }
         };
         gateways.iter().map(endpoint).collect()
     }
@@ -234,6 +248,18 @@ fn gateway(found: &Instance) -> ImportedInstance {
     let node = Node { name: name_of_node, address: address.clone(), datacenter, ..Node::default() };
     let service = Service { kind: own.kind, id, name, address, port, meta, weights: own.weights, ..Service::default() };
     with_check(Arc::new(node), service, status(found))
+}
+
+fn is_last_resort(view: &StateView<'_>, gateway: &Instance) -> bool {
+    last_resort::applies(view, None, &gateway.service.value.name, gateway)
+}
+
+/// Tells the peer that it may call a critical instance if it has no other. Older peers ignore that.
+fn as_last_resort(mut instance: ImportedInstance) -> ImportedInstance {
+    for check in &mut instance.checks {
+        last_resort::PEER_OUTPUT.clone_into(&mut Arc::make_mut(check).output);
+    }
+    instance
 }
 
 fn status(instance: &Instance) -> CheckStatus {

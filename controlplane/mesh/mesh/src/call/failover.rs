@@ -15,6 +15,8 @@ pub enum Hidden {
 #[allow(missing_debug_implementations, reason = "all fields are functions")]
 pub struct TargetStates<'a> {
     pub is_up: &'a dyn Fn(&Target) -> bool,
+    /// Whether the target is up only as a [last resort](crate::last_resort).
+    pub is_last_resort: &'a dyn Fn(&Target) -> bool,
     /// Whether the target refuses the [handshake](super::Guard::refuses_handshake).
     pub refuses: &'a dyn Fn(&Target) -> bool,
     pub hidden: &'a dyn Fn(&Target) -> Hidden,
@@ -47,19 +49,21 @@ pub fn taken<'t>(targets: &[&'t Target], states: TargetStates<'_>) -> Taken<'t> 
 /// proxy does not fail over from a hidden first target. It skips later ones, which decide only if no other one is up.
 fn taken_by_proxy<'t>(
     targets: &[&'t Target],
-    TargetStates { is_up, refuses, .. }: TargetStates<'_>,
+    TargetStates { is_up, is_last_resort, refuses, .. }: TargetStates<'_>,
     is_hidden: &dyn Fn(&Target) -> bool,
 ) -> Vec<&'t Target> {
     if let Some(first) = targets.first().filter(|first| is_hidden(first)) {
         return vec![first];
     }
 
-    let (mut hidden, known): (Vec<_>, Vec<_>) =
+    let (mut hidden, mut known): (Vec<_>, Vec<_>) =
         targets.iter().copied().filter(|target| is_up(target)).partition(|target| is_hidden(target));
     if known.is_empty() {
         hidden.truncate(1);
         return hidden;
     }
+
+    known.sort_by_key(|target| is_last_resort(target));
 
     let mut taken = Vec::new();
     for target in known {

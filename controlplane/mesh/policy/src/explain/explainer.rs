@@ -32,6 +32,7 @@ pub(super) struct Explainer<'a> {
     before_routes: Option<Obstacle>,
     /// The number of instances of all targets.
     counts: BTreeMap<Target, InstanceCount>,
+    last_resorts: BTreeSet<Target>,
     /// The proxies of the caller that do not get the endpoints of each target, because they are isolated.
     hidden: BTreeMap<Target, Hidden>,
     remote: BTreeMap<Target, Reach>,
@@ -64,6 +65,7 @@ impl<'a> Explainer<'a> {
         let hidden_from_caller = hidden_from(mesh, view, &asked.call.from);
 
         let mut counts = BTreeMap::new();
+        let mut last_resorts = BTreeSet::new();
         let mut hidden = BTreeMap::new();
         let mut remote = BTreeMap::new();
         let mut terminated = BTreeMap::new();
@@ -74,6 +76,11 @@ impl<'a> Explainer<'a> {
                 remote.insert(target.clone(), reach(mesh, view, target, asked.gateway));
             } else if let Some(behind_gateway) = endpoints::terminated(view, target) {
                 terminated.insert(target.clone(), behind_gateway);
+            }
+
+            let mode = remote.get(target).map_or(GatewayMode::None, |reach| reach.mode);
+            if mesh.endpoints_through(view, target, mode).value.is_last_resort {
+                last_resorts.insert(target.clone());
             }
         }
 
@@ -90,6 +97,7 @@ impl<'a> Explainer<'a> {
             request,
             before_routes,
             counts,
+            last_resorts,
             hidden,
             remote,
             guards: guards(mesh, calls, question, table),
@@ -273,8 +281,8 @@ impl<'a> Explainer<'a> {
     /// can. The result also says why another target may get them instead.
     fn failover(&self, leg: &routing::Leg) -> Failover {
         let is_up = |target: &Target| {
-            let is_healthy = self.counts.get(target).is_some_and(|count| count.healthy > 0);
-            is_healthy && self.remote.get(target).is_none_or(|reach| reach.outage.is_none())
+            let takes_calls = self.counts.get(target).is_some_and(|count| count.takes_calls());
+            takes_calls && self.remote.get(target).is_none_or(|reach| reach.outage.is_none())
         };
         // A target is guarded if the intentions of this mesh apply to it: it has sidecars and is not at a peer.
         let refuses = |target: &Target| {
@@ -284,7 +292,12 @@ impl<'a> Explainer<'a> {
         };
         // A target is hidden from isolated proxies, which get none of its endpoints, if it is in another namespace and
         // its intentions deny the caller.
-        let states = TargetStates { is_up: &is_up, refuses: &refuses, hidden: &|to| self.hidden(to) };
+        let states = TargetStates {
+            is_up: &is_up,
+            is_last_resort: &|to| self.last_resorts.contains(to),
+            refuses: &refuses,
+            hidden: &|to| self.hidden(to),
+        };
 
         let targets = Vec::from_iter(self.table.targets_of(leg));
         let Taken { targets: tried, depends_on_proxy } = call::taken(&targets, states);

@@ -148,7 +148,7 @@ impl Leg {
     pub(crate) fn lacks_instance(&self) -> bool {
         self.outage.is_some()
             && self.remote.get(&self.call.target).is_none_or(|reach| reach.outage.is_none())
-            && self.terminated.is_none_or(|behind| behind.healthy == 0)
+            && self.terminated.is_none_or(|behind| !behind.takes_calls())
     }
 }
 

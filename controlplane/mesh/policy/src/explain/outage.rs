@@ -44,7 +44,7 @@ impl Outage {
     /// `count` counts the gateways and `behind` the service's instances, and both need a healthy one.
     pub(super) fn at_end(target: &Target, count: InstanceCount, behind: Option<InstanceCount>) -> Option<Self> {
         let Target { service, subset, datacenter, peer, .. } = target;
-        if count.healthy > 0 && behind.is_none_or(|behind| behind.healthy > 0) {
+        if count.takes_calls() && behind.is_none_or(InstanceCount::takes_calls) {
             return None;
         }
         if !peer.is_empty() {
@@ -56,7 +56,7 @@ impl Outage {
         let checks =
             |list| format!("/v1/health/{list}/{service}?dc={datacenter} lists the instances with their checks.");
 
-        let outage = if behind.is_some() && count.healthy == 0 {
+        let outage = if behind.is_some() && !count.takes_calls() {
             Self::new(
                 format!("{name} has no healthy terminating gateway in {datacenter}"),
                 "Start one there with \"weft connect proxy --gateway terminating --register\".",

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use weft_mesh::endpoints::{Endpoint, Endpoints};
 use weft_mesh::plan::ClusterId;
 use weft_model::catalog::Locality;
-use weft_proto::envoy::core::Address;
+use weft_proto::envoy::core::{Address, HealthStatus};
 use weft_proto::envoy::endpoint::cluster_load_assignment::Policy;
 use weft_proto::envoy::endpoint::{
     ClusterLoadAssignment, Endpoint as Host, LbEndpoint, LocalityLbEndpoints, lb_endpoint,
@@ -21,12 +21,28 @@ const UNTIL_THE_LAST: u32 = 100_000;
 /// The endpoints of the cluster `name`, possibly none. Instances with a host name are left out: their cluster uses
 /// [`with_names`].
 pub(super) fn assignment(cluster: &ClusterId, name: &str, endpoints: &Endpoints) -> Resource {
-    Resource::of(&load_assignment(Some(cluster), name, endpoints.list.iter().map(host)))
+    let assignment = load_assignment(Some(cluster), name, endpoints.list.iter().map(host));
+    Resource::of(&rank_last_resort(assignment, cluster, endpoints))
 }
 
 /// The endpoints of a cluster that resolves host names itself, including those with a host name.
 pub(super) fn with_names(cluster: &ClusterId, name: &str, endpoints: &Endpoints) -> ClusterLoadAssignment {
-    load_assignment(Some(cluster), name, all_hosts(endpoints))
+    rank_last_resort(load_assignment(Some(cluster), name, all_hosts(endpoints)), cluster, endpoints)
+}
+
+/// Ranks a last resort after the healthy members of an aggregate cluster: proxies call unhealthy endpoints only in panic
+/// mode, when no member has a healthy one. Released versions of the built-in proxy reject the status `DEGRADED`.
+fn rank_last_resort(
+    mut assignment: ClusterLoadAssignment,
+    cluster: &ClusterId,
+    endpoints: &Endpoints,
+) -> ClusterLoadAssignment {
+    if cluster.is_member && endpoints.is_last_resort {
+        for host in assignment.endpoints.iter_mut().flat_map(|group| &mut group.lb_endpoints) {
+            host.health_status = HealthStatus::Unhealthy.into();
+        }
+    }
+    assignment
 }
 
 /// The endpoints of a cluster without priorities, including those with a host name.

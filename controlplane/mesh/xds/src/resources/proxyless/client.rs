@@ -148,10 +148,14 @@ pub(super) fn endpoints(id: &ClusterId, domain: &str, planned: &Endpoints, local
 
     let ClusterLoadAssignment { cluster_name, endpoints, .. } = endpoint::with_names(id, &id.name(domain), &usable);
     let endpoints: Vec<_> = endpoints.into_iter().flat_map(localities).collect();
+
+    // gRPC never calls an unhealthy endpoint. So only the panic cluster, which follows all failover targets, has a last resort.
+    let preferred = if id.is_member && planned.is_last_resort { Vec::new() } else { endpoints.clone() };
     // grpc-go confuses the members of an aggregate that share a resource.
-    let assignments = [cluster_name, panic_name(id, domain)].map(|cluster_name| {
-        Resource::of(&ClusterLoadAssignment { cluster_name, endpoints: endpoints.clone(), ..Default::default() })
-    });
+    let assignments =
+        [(cluster_name, preferred), (panic_name(id, domain), endpoints)].map(|(cluster_name, endpoints)| {
+            Resource::of(&ClusterLoadAssignment { cluster_name, endpoints, ..Default::default() })
+        });
 
     let skipped = planned.names.iter().map(|named| {
         let reason = format!("gRPC without a sidecar does not call {}: register an IP address", named.host);

@@ -11,6 +11,7 @@ mod gateway_routes;
 mod golden;
 mod growth;
 mod installations;
+mod last_resort;
 mod laws;
 mod misdirected;
 mod on_demand;
