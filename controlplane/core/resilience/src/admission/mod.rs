@@ -1,7 +1,7 @@
 //! Ends the overload of an application whose capacity is unknown.
 //!
 //! An application works through its queue in order, even for callers who have left. So the limiter moves that queue into
-//! the sidecar, where callers take turns and abandoned requests disappear. That costs no throughput. A request is only
+//! the sidecar, where callers get equal shares and abandoned requests disappear. That costs no throughput. A request is only
 //! shed if its caller would give up before the response.
 //!
 //! As in TCP, the limit is a window: the number of requests that were sent after the newest answered one. Long polls,
@@ -38,15 +38,15 @@ const BACKLOG_MIN: u64 = 6;
 /// The limit ends when no request had to be held for this time.
 const CALM_AFTER: Duration = Duration::from_secs(2);
 
-/// After timeouts it stays this much longer, because callers that have ejected the instance will return.
-const SETTLES_AFTER: Duration = Duration::from_secs(8);
+/// After timeouts it stays for this time, because callers that have ejected the instance will return.
+const SETTLES_AFTER: Duration = Duration::from_secs(10);
 
 /// After a limit that has not helped, only timeouts start another one for this time.
 const DOUBT_FOR: Duration = Duration::from_secs(30);
 
-/// A queue explains no silence of more than this many target times, before and after the limit has proven to help.
+/// A queue explains no silence of more than this many target times. A limit that has helped gets more time.
 const SILENCE_TARGETS: u32 = 4;
-const SATURATED_SILENCE_TARGETS: u32 = 10;
+const SATURATED_GRACE: Duration = Duration::from_millis(1500);
 
 /// An application has stalled if this many requests in a row were abandoned after the same time, up to this limit.
 const STALL_REQUESTS: f64 = 8.0;
@@ -72,8 +72,6 @@ impl CallerId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket {
     number: u64,
-    /// The requests in the window before this one.
-    ahead: u64,
     /// Whether a window had room for it.
     has_slot: bool,
     caller: CallerId,
@@ -126,13 +124,18 @@ pub struct Limiter {
     silent_since: Duration,
     held_at: Duration,
     swept_at: Duration,
-    /// A request that has found room in the window, and should therefore leave it soon.
-    witness: Option<Ticket>,
+    lateness: Option<Lateness>,
     doubts_until: Duration,
     /// The abandoned requests that were in no queue, such as long polls.
     cancelled: RecentCount,
-    /// Shortly after a held request has last run out of time.
     overloaded_until: Duration,
+}
+
+/// A time in which the window has had room for requests, and none was answered in about the target time.
+#[derive(Clone, Copy, Debug)]
+struct Lateness {
+    since: Duration,
+    quickest: Option<Duration>,
 }
 
 impl Limiter {
@@ -171,15 +174,7 @@ impl Limiter {
     /// Records that the application's response has begun.
     pub fn answered(&mut self, ticket: &Ticket, now: Duration) {
         let took = now.saturating_sub(ticket.sent);
-        // A patient caller's response does not disprove the queue in which other callers time out.
-        if ticket.caller == self.last_to_leave || !self.unanswered.is_exceeded_by(took) {
-            self.unanswered = Patience::default();
-        }
-        self.stall = None;
-        self.silent_since = now;
-        if let Some(history) = self.queues.history_of(ticket.caller, now) {
-            history.patience.note_wait(now.saturating_sub(ticket.arrived), now);
-        }
+        self.note_answered(ticket, now);
 
         // A quick response may have bypassed the application's queue, so it takes two to move the window.
         let is_overtaken = ticket.number < self.passed;
@@ -206,12 +201,19 @@ impl Limiter {
         self.postpone_trickle(now);
         let Some(window) = &mut self.window else { return };
 
-        self.witness.take_if(|witness| witness.number <= ticket.number);
+        if took < target * 3 / 2 {
+            self.lateness = None;
+        } else if let Some(lateness) = &mut self.lateness
+            && ticket.has_slot
+        {
+            lateness.quickest = Some(lateness.quickest.unwrap_or(took).min(took));
+        }
+
         if ticket.number > self.passed + window.size() {
             // This request has overtaken a whole window. The next one shows whether the queue is gone.
             self.trickle_at = now;
         }
-        if !window.add(ticket, took) {
+        if !window.add(ticket, target, now) {
             return;
         }
 
@@ -232,7 +234,7 @@ impl Limiter {
     /// get to other instances.
     pub fn failed(&mut self, ticket: &Ticket) {
         self.passed = self.passed.max(ticket.number);
-        self.witness = None;
+        self.lateness = None;
     }
 
     /// Records that the caller of an admitted request has left.
@@ -246,7 +248,6 @@ impl Limiter {
         }
 
         // No response will free its slot.
-        self.witness.take_if(|witness| witness == ticket);
         if ticket.has_slot && ticket.number > self.passed {
             self.passed += 1;
         }
@@ -269,7 +270,7 @@ impl Limiter {
         self.queues.remove(held);
         self.note_abandoned(held.caller, held.arrived, now);
         if self.queues.timeout(held.caller, now).is_some() {
-            self.overloaded_until = now + CALM_AFTER;
+            self.overloaded_until = now + SETTLES_AFTER;
         }
     }
 
@@ -305,12 +306,31 @@ impl Limiter {
             let useful = |timeout: Duration| timeout.saturating_sub(pace.response_time).max(timeout / 4);
             let useless = self.queues.take_overdue(&|timeout| timeout.map_or(Duration::MAX, useful), now);
             if !useless.is_empty() {
-                self.overloaded_until = now + CALM_AFTER;
+                self.overloaded_until = now + SETTLES_AFTER;
             }
             released.extend(useless.into_iter().map(|held| (held, Release::Shed)));
         }
         for held in self.queues.take_overdue(&|_| HOLD_MAX, now) {
             released.push((held, Release::Admitted(self.admit(held.caller, held.arrived, now))));
+        }
+    }
+
+    fn note_answered(&mut self, ticket: &Ticket, now: Duration) {
+        self.silent_since = now;
+        if let Some(history) = self.queues.history_of(ticket.caller, now) {
+            history.patience.note_answered(now.saturating_sub(ticket.arrived), now);
+        }
+
+        // A patient caller's response does not disprove the queue in which other callers time out.
+        let is_same_caller = ticket.caller == self.last_to_leave;
+        if is_same_caller || !self.unanswered.is_exceeded_by(now.saturating_sub(ticket.sent)) {
+            self.unanswered = Patience::default();
+        }
+
+        // A caller that has waited beyond its supposed timeout does disprove it.
+        let was_stalled = self.stall.take().is_some();
+        if was_stalled && is_same_caller && self.queues.timeout(ticket.caller, now).is_none() {
+            self.lift_limit();
         }
     }
 
@@ -325,7 +345,7 @@ impl Limiter {
     }
 
     fn limit(&mut self, pace: Pace, now: Duration) {
-        self.window = Some(Window::new(pace, self.target(now), self.sent));
+        self.window = Some(Window::new(pace, self.target(now), self.passed + 1..self.sent + 1, now));
         self.held_at = now;
         self.trickle_at = now;
     }
@@ -334,23 +354,21 @@ impl Limiter {
     fn check_limit(&mut self, now: Duration) {
         let Some(Window { is_saturated, .. }) = self.window else { return };
         if self.queues.len() == 0 {
-            let is_settled = self.has_slot() && now > self.overloaded_until + SETTLES_AFTER;
-            if now > self.held_at + if is_settled { CALM_AFTER } else { HOLD_MAX } {
+            let is_settled = self.has_slot() && now > self.overloaded_until;
+            let calm_after = if is_settled { CALM_AFTER } else { HOLD_MAX };
+            if now > self.held_at + calm_after {
                 self.lift_limit();
             }
             return;
         }
 
-        // The held requests would bury an application that is known to be overloaded.
-        if is_saturated && now < self.overloaded_until {
-            return;
-        }
-
         // A saturated application answers all the time, unless its callers leave.
-        let silence_max = self.onset.target() * if is_saturated { SATURATED_SILENCE_TARGETS } else { SILENCE_TARGETS };
+        let grace = if is_saturated { SATURATED_GRACE } else { Duration::ZERO };
+        let silence_max = self.onset.target() * SILENCE_TARGETS + grace;
         let is_silent = now > self.silent_since + silence_max + self.queues.shortest_timeout(now).unwrap_or_default();
-        let is_stuck = self.witness.is_some_and(|witness| now > witness.sent + silence_max);
+        let is_stuck = self.lateness.is_some_and(|lateness| now > lateness.since + silence_max);
         if is_silent || is_stuck {
+            self.onset.unloaded = self.lateness.and_then(|lateness| lateness.quickest).or(self.onset.unloaded);
             self.give_up(now);
         }
     }
@@ -361,7 +379,7 @@ impl Limiter {
     }
 
     fn lift_limit(&mut self) {
-        self.witness = None;
+        self.lateness = None;
         self.window = None;
         self.stall = None;
         self.unanswered = Patience::default();
@@ -382,7 +400,6 @@ impl Limiter {
     }
 
     fn admit(&mut self, caller: CallerId, arrived: Duration, now: Duration) -> Ticket {
-        let ahead = self.backlog();
         let has_slot = self.has_slot();
         self.sent += 1;
         self.postpone_trickle(now);
@@ -390,9 +407,9 @@ impl Limiter {
             history.admitted.increment(now);
         }
 
-        let ticket = Ticket { number: self.sent, ahead, has_slot, caller, arrived, sent: now };
+        let ticket = Ticket { number: self.sent, has_slot, caller, arrived, sent: now };
         if has_slot {
-            self.witness.get_or_insert(ticket);
+            self.lateness.get_or_insert(Lateness { since: now, quickest: None });
         }
         ticket
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::QUICK;
+use super::{HOLD_MAX, QUICK};
 
 /// A conclusion needs at least this number of responses, over this time.
 const RESPONSES_MIN: u32 = 4;
@@ -19,6 +19,9 @@ const RISE: f64 = 0.25;
 /// With slower responses, a needless limit would hold requests for too long before it is found out.
 const START_MAX: Duration = Duration::from_millis(1500);
 
+/// The margin for estimates that rest on few responses.
+const MARGIN: f64 = 1.5;
+
 /// By how many standard deviations the arrivals must exceed the departures. The more responses come out of order, the
 /// more often their times rise by chance.
 const DEVIATIONS_MIN: f64 = 1.0;
@@ -26,9 +29,11 @@ const DEVIATIONS_MAX: f64 = 5.0;
 const DEVIATIONS_PER_DISORDER: f64 = 6.0;
 const DISORDER_RESPONSES: f64 = 10.0;
 
-/// The unloaded response time is the mean of about this number of responses. Delayed ones in a row count by time instead.
-const UNLOADED_RESPONSES: u32 = 16;
-const UNLOADED_MEMORY: Duration = Duration::from_secs(30);
+/// The unloaded response time is a mean over at least this number of responses, and over this time. It follows a series of
+/// delayed responses more slowly.
+const UNLOADED_RESPONSES: f64 = 16.0;
+const UNLOADED_MEMORY: Duration = Duration::from_secs(3);
+const DELAYED_MEMORY: Duration = Duration::from_secs(30);
 
 /// The queue that the application may keep, beyond one unloaded response time.
 const QUEUE_TIME: Duration = Duration::from_millis(100);
@@ -90,13 +95,16 @@ impl Onset {
 
         let deviations = (DEVIATIONS_MIN + DEVIATIONS_PER_DISORDER * self.disorder).min(DEVIATIONS_MAX);
         let is_significant = arrived - left >= deviations * (arrived + left).sqrt();
-        let response_time = response.took.min(previous.took);
-        let has_risen = response_time > start.took + elapsed.max(start.took).mul_f64(RISE);
+        let has_risen = response.took.min(previous.took) > start.took + elapsed.max(start.took).mul_f64(RISE);
 
         let interval = elapsed.div_f64(left.max(f64::from(self.surge_responses)));
         let backlog = response.sent.saturating_sub(response.passed) as f64;
-        let is_long = backlog * interval.as_secs_f64() > 1.5 * self.target().as_secs_f64();
-        if is_significant && has_risen && is_long { Some(Pace { response_time, interval }) } else { None }
+        let response_time = interval.min(HOLD_MAX).mul_f64(backlog);
+        let is_long = response_time > self.target().mul_f64(MARGIN);
+        // Even a single worker answers once in each unloaded response time, unless the requests have become slower.
+        let is_at_work = interval < self.unloaded?.max(QUICK).mul_f64(MARGIN);
+
+        if is_significant && has_risen && is_long && is_at_work { Some(Pace { response_time, interval }) } else { None }
     }
 
     fn learn(&mut self, response: &Response) {
@@ -109,18 +117,17 @@ impl Onset {
         self.disorder +=
             (f64::from(response.is_overtaken) - self.disorder) / DISORDER_RESPONSES.min(self.responses.into());
 
-        let mut weight = 1.0 / f64::from(UNLOADED_RESPONSES);
-        if self.delayed_in_a_row > 2 {
-            weight = weight.min(response.at.saturating_sub(self.previous.at).div_duration_f64(UNLOADED_MEMORY));
-        }
+        let memory = if self.delayed_in_a_row > 2 { DELAYED_MEMORY } else { UNLOADED_MEMORY };
+        let elapsed = response.at.saturating_sub(self.previous.at);
+        let weight = elapsed.div_duration_f64(memory).min(1.0 / UNLOADED_RESPONSES);
         // A long poll must not hide a queue.
         let counted = took.min(4 * unloaded + QUICK);
         self.unloaded = Some(unloaded.mul_f64(1.0 - weight) + counted.mul_f64(weight));
     }
 
-    /// Whether the latest responses were quick, and show no queue.
+    /// Whether the latest responses were quick.
     pub(super) const fn is_quick(&self) -> bool {
-        self.quick_in_a_row >= RESPONSES_MIN && self.delayed_in_a_row == 0
+        self.quick_in_a_row >= RESPONSES_MIN
     }
 
     /// The response time at which the application is fully used, and has only a short queue.

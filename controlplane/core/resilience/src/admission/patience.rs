@@ -8,6 +8,9 @@ const ABANDONED_MIN: u32 = 3;
 /// Waits that differ by less than this factor count as equal.
 pub(super) const TOLERANCE: f64 = 1.2;
 
+/// By this factor a response may seem to come after the timeout.
+const JITTER: f64 = 1.05;
+
 /// How long an observation is used.
 pub(super) const MEMORY: Duration = Duration::from_secs(30);
 
@@ -16,6 +19,8 @@ pub(super) struct Patience {
     longest_wait: Duration,
     /// The requests that were abandoned after about the longest wait.
     pub(super) abandoned: u32,
+    longest_abandoned: Duration,
+    longest_answered: Duration,
     observed_at: Duration,
 }
 
@@ -23,8 +28,13 @@ impl Patience {
     /// Notes that a request has waited this long, whatever its end.
     pub(super) fn note_wait(&mut self, waited: Duration, now: Duration) {
         if self.is_outdated(now) || self.is_exceeded_by(waited) {
-            *self = Self { longest_wait: waited, abandoned: 0, observed_at: now };
+            *self = Self { longest_wait: waited, observed_at: now, ..Self::default() };
         }
+    }
+
+    pub(super) fn note_answered(&mut self, waited: Duration, now: Duration) {
+        self.note_wait(waited, now);
+        self.longest_answered = self.longest_answered.max(waited);
     }
 
     pub(super) fn note_abandoned(&mut self, waited: Duration, now: Duration) {
@@ -34,6 +44,7 @@ impl Patience {
                 self.longest_wait = self.longest_wait.max(waited);
             }
             self.abandoned = self.abandoned.saturating_add(1);
+            self.longest_abandoned = self.longest_abandoned.max(waited);
             self.observed_at = now;
         }
     }
@@ -49,6 +60,11 @@ impl Patience {
 
     /// The caller's timeout, if it has shown one.
     pub(super) fn timeout(&self, now: Duration) -> Option<Duration> {
-        (self.abandoned >= ABANDONED_MIN && !self.is_outdated(now)).then_some(self.longest_wait)
+        // The loser of a hedged request is cancelled shortly before its response, which is no timeout.
+        let is_outlasted = self.longest_answered > self.longest_abandoned.mul_f64(JITTER);
+        if self.abandoned < ABANDONED_MIN || is_outlasted || self.is_outdated(now) {
+            return None;
+        }
+        Some(self.longest_wait)
     }
 }

@@ -4,6 +4,7 @@
 //! grows otherwise. If a smaller window does not make them quicker, or costs throughput, the application is slow for
 //! another reason.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::Ticket;
@@ -36,8 +37,9 @@ pub(super) struct Window {
     pub(super) pace: Pace,
     /// Whether a smaller window has made the responses quicker.
     pub(super) is_saturated: bool,
-    /// An upper bound for the interval, because requests that have bypassed the limiter are missing from later estimates.
-    first_interval: Duration,
+    /// When the limit began, and the requests that the application had to answer then.
+    began: Duration,
+    old_queue: Range<u64>,
     has_shrunk: bool,
     futile_rounds: u32,
     /// The requests with a higher number belong to the current round.
@@ -47,16 +49,18 @@ pub(super) struct Window {
 }
 
 impl Window {
-    /// A window for an application with a queue. `sent` is the number of the last admitted request.
-    pub(super) fn new(pace: Pace, target: Duration, sent: u64) -> Self {
+    /// A window for an application with a queue.
+    pub(super) fn new(pace: Pace, target: Duration, old_queue: Range<u64>, now: Duration) -> Self {
+        let round_after = old_queue.end - 1;
         Self {
-            size: (SHRINK_TO * ratio(target, pace.interval)).clamp(SIZE_MIN, SIZE_MAX),
+            size: first_size(pace, target),
             pace,
             is_saturated: false,
-            first_interval: pace.interval,
+            began: now,
+            old_queue,
             has_shrunk: true,
             futile_rounds: 0,
-            round_after: sent,
+            round_after,
             times: Vec::new(),
         }
     }
@@ -66,16 +70,18 @@ impl Window {
     }
 
     /// Adds a response. Returns whether it completes the round.
-    pub(super) fn add(&mut self, ticket: &Ticket, took: Duration) -> bool {
-        // The queue from before the limit is what the first round has to improve on.
-        if ticket.number <= self.round_after && !ticket.has_slot {
-            self.pace.response_time = took;
-            self.pace.interval = took.div_f64(ticket.ahead as f64 + 1.0).min(self.first_interval);
+    pub(super) fn add(&mut self, ticket: &Ticket, target: Duration, now: Duration) -> bool {
+        // The old queue drains at the application's full pace, which gives a better estimate than its onset.
+        let drained = (ticket.number + 1).saturating_sub(self.old_queue.start);
+        let elapsed = now.saturating_sub(self.began);
+        if self.old_queue.contains(&ticket.number) && elapsed > target && drained > ROUND_RESPONSES_MIN as u64 {
+            self.pace.interval = elapsed.div_f64(drained as f64);
+            self.size = first_size(self.pace, target);
         }
 
         // Only a request that has had to wait shows the response time of a full window.
         if ticket.number > self.round_after && ticket.has_slot && ticket.sent > ticket.arrived {
-            self.times.push(took);
+            self.times.push(now.saturating_sub(ticket.sent));
         }
         self.times.len() >= ROUND_RESPONSES_MIN.max(self.size as usize / 2)
     }
@@ -108,6 +114,10 @@ impl Window {
     pub(super) const fn is_futile(&self) -> bool {
         self.futile_rounds > if self.is_saturated { FUTILE_ROUNDS_MAX } else { 0 }
     }
+}
+
+fn first_size(pace: Pace, target: Duration) -> f64 {
+    (SHRINK_TO * ratio(target, pace.interval)).clamp(SIZE_MIN, SIZE_MAX)
 }
 
 fn ratio(time: Duration, unit: Duration) -> f64 {

@@ -131,8 +131,7 @@ impl ServiceHealth {
         let symptoms = self.observe_instances(tallies, now);
         for (position, symptom) in symptoms {
             if self.is_outlier(position, symptom, now) {
-                self.instances[position].record.eject(symptom, now);
-                self.whole.forget_failures();
+                self.eject(position, symptom, now);
             } else if !self.instances[position].is_serving() {
                 self.instances[position].record = Record::default();
             }
@@ -165,7 +164,7 @@ impl ServiceHealth {
             let own_part = if instance.is_serving() { 1.0 } else { 0.0 };
             let other_calls = all_calls - own_part * instance.recent_calls;
             let other_failures = all_failures - own_part * instance.recent_failures;
-            let failure_share = (other_failures / other_calls.max(1.0)).clamp(INSTANCE_FAILURE_SHARE, 0.99);
+            let failure_share = expected_failure_share(other_failures, other_calls);
 
             let norm = Norm { criteria: self.criteria, thresholds: &OF_INSTANCE, usual: &self.usual, failure_share };
             if let Some(symptom) = instance.record.observe(tally, &norm, now) {
@@ -206,6 +205,20 @@ impl ServiceHealth {
                 quicker > 0 && quicker * 2 >= compared.len()
             }
         }
+    }
+
+    fn eject(&mut self, position: usize, symptom: Symptom, now: Duration) {
+        if self.instances[position].is_serving() {
+            self.whole.forget_failures();
+
+            // If the remaining instances fall sick in turn, the earlier ejections may be the cause.
+            let serving = self.instances.iter().filter(|instance| instance.is_serving()).count();
+            if 3 * serving <= 2 * self.instances.len() {
+                self.probe_all_soon();
+            }
+        }
+
+        self.instances[position].record.eject(symptom, now);
     }
 
     fn sum_of_serving(&self, tallies: &[Tally]) -> Tally {
@@ -262,14 +275,11 @@ impl ServiceHealth {
         let has_queue = serving.answered > 0 && self.strain.responses >= 5 && self.strain.duration() >= SHORT_PAUSE;
         if has_queue || serving.shed > 0 {
             self.needs_all_until = now + NEEDED_FOR;
+            self.probe_all_soon();
         }
+    }
 
-        // Envoy counts a shed request as a failed one.
-        let has_losses = (serving.shed | serving.failed | serving.abandoned) > 0;
-        if now >= self.needs_all_until || !(has_queue || has_losses) {
-            return;
-        }
-
+    fn probe_all_soon(&mut self) {
         for instance in &mut self.instances {
             instance.record.probe_soon();
         }
@@ -366,4 +376,12 @@ impl ServiceHealth {
         }
         entries
     }
+}
+
+/// The share of failures that is normal beside the other instances. It adds a standard error, since they may have been lucky.
+fn expected_failure_share(other_failures: f64, other_calls: f64) -> f64 {
+    let calls = other_calls.max(1.0);
+    let share = (other_failures / calls).clamp(0.0, 1.0);
+    let error = (share * (1.0 - share) / calls).sqrt();
+    (share + error).clamp(INSTANCE_FAILURE_SHARE, 0.99)
 }

@@ -17,6 +17,9 @@ const BRIEF_FAULT: Duration = Duration::from_secs(7);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(20);
 
+/// A probe of a hang is slow to fail, and the waiting calls show an earlier recovery. So a brief hang gets only one.
+const HANG_PROBE_AT: Duration = Duration::from_secs(5);
+
 /// The pause if a probe risks nothing, or if the other instances need help.
 pub(super) const SHORT_PAUSE: Duration = Duration::from_millis(500);
 
@@ -276,7 +279,10 @@ impl Sickness {
     fn shows_recovery(&self, tally: &Tally, norm: &Norm<'_>, now: Duration) -> bool {
         let has_new_calls = tally.begun > 0 && now >= self.phase_since + SHORT_PAUSE;
         match self.symptom {
-            Symptom::Hanging => tally.answered > 0,
+            // A few late responses among many timeouts are no recovery.
+            Symptom::Hanging => {
+                tally.answered > tally.abandoned && (tally.answered >= tally.waiting || is_quick(tally, norm))
+            }
             Symptom::Slow => has_new_calls && is_quick(tally, norm),
             Symptom::Failing => has_new_calls && tally.good > 0 && tally.failed == 0,
             Symptom::Unreachable => false,
@@ -293,6 +299,10 @@ fn pause(symptom: Symptom, age: Duration) -> Duration {
     if symptom == Symptom::Unreachable {
         return SHORT_PAUSE;
     }
+    if symptom == Symptom::Hanging && age + PAUSE_MIN < HANG_PROBE_AT {
+        return HANG_PROBE_AT - age;
+    }
+
     let pause = age.max(PAUSE_MIN);
     if age + pause <= BRIEF_FAULT { pause } else { PAUSE_MAX }
 }

@@ -39,8 +39,8 @@ impl UsualTime {
         let by_time = (-elapsed.div_duration_f64(MEAN_MEMORY)).exp();
         let by_count = (-f64::from(tally.answered) / MEAN_RESPONSES).exp();
         let kept = by_time.max(by_count);
-        // One pause must not hide a slow instance for minutes.
-        let counted = mean.min(self.slow_from());
+        // One pause must not hide a slow instance for minutes, and an estimate may already include its onset.
+        let counted = mean.min(if tally.quickest.is_some() { self.slow_from() } else { self.strained_from() });
         self.responses = self.responses * kept + f64::from(tally.answered);
         self.seconds = self.seconds * kept + counted.as_secs_f64() * f64::from(tally.answered);
 
