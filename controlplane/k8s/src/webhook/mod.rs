@@ -175,6 +175,8 @@ impl Server {
             (Method::POST, "/validate") => Endpoint::Validate,
             (Method::POST, path) if compare::is_path(&self.context, path) => Endpoint::Compare,
             _ => {
+                // An answer before the end of the body resets an HTTP/2 stream, and some clients then discard the answer.
+                discard(body).await;
                 let why = "expected POST /mutate, /validate, /login or /node, or GET /ready";
                 return Err((StatusCode::NOT_FOUND, why.to_owned()));
             }
@@ -213,6 +215,13 @@ async fn read(body: Incoming, limit: usize) -> Result<Bytes, Refusal> {
         }
         Err(_) => Err((StatusCode::REQUEST_TIMEOUT, format!("the body did not arrive within {READ_TIMEOUT:?}"))),
     }
+}
+
+/// Reads a body without keeping it, within the limits of a review.
+async fn discard(body: Incoming) {
+    let mut body = Limited::new(body, REVIEW_BYTES_MAX);
+    let reading = async { while let Some(Ok(_)) = body.frame().await {} };
+    let _ = timeout(READ_TIMEOUT, reading).await;
 }
 
 fn response(answer: Result<Value, Refusal>) -> Response<Body> {
