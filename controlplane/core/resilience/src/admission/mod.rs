@@ -268,6 +268,11 @@ impl Limiter {
     /// Records that the caller of a held request has left.
     pub fn withdraw(&mut self, held: &Held, now: Duration) {
         self.queues.remove(held);
+        if let Some(history) = self.queues.history_of(held.caller, now) {
+            history.withdrawn.increment(now);
+            history.withdrawn_after = now.saturating_sub(held.arrived);
+        }
+
         self.note_abandoned(held.caller, held.arrived, now);
         if self.queues.timeout(held.caller, now).is_some() {
             self.overloaded_until = now + SETTLES_AFTER;

@@ -5,6 +5,9 @@ use std::time::Duration;
 
 const ABANDONED_MIN: u32 = 3;
 
+/// After this many timeouts without a longer wait, the caller probably has no patient requests.
+const UNIFORM_MIN: u32 = 40;
+
 /// Waits that differ by less than this factor count as equal.
 pub(super) const TOLERANCE: f64 = 1.2;
 
@@ -56,6 +59,11 @@ impl Patience {
 
     pub(super) fn is_outdated(&self, now: Duration) -> bool {
         now > self.observed_at + MEMORY
+    }
+
+    /// The timeout that all of the caller's requests seem to have.
+    pub(super) fn only_timeout(&self, now: Duration) -> Option<Duration> {
+        if self.abandoned >= UNIFORM_MIN { self.timeout(now) } else { None }
     }
 
     /// The caller's timeout, if it has shown one.

@@ -4,12 +4,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::patience::Patience;
+use super::patience::{Patience, TOLERANCE};
 use super::recent::RecentCount;
 use super::{CallerId, Held};
 
 /// The most callers whose history is remembered.
 const CALLERS_MAX: usize = 1024;
+
+/// A caller is impatient if it has recently left this many held requests, and this many for each admitted one.
+const WITHDRAWN_MIN: f64 = 3.0;
+const WITHDRAWN_PER_ADMITTED: f64 = 0.25;
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
@@ -24,6 +28,18 @@ pub(super) struct Queues {
 pub(super) struct History {
     pub(super) patience: Patience,
     pub(super) admitted: RecentCount,
+    /// The held requests that their caller has left, and how long the latest one had waited.
+    pub(super) withdrawn: RecentCount,
+    pub(super) withdrawn_after: Duration,
+}
+
+impl History {
+    /// Whether the caller's oldest request, which has `waited`, would probably be answered too late. A caller can have
+    /// several timeouts, so a request that has outlasted the others is a patient one.
+    fn expects_timeout(&self, waited: Duration, now: Duration) -> bool {
+        let is_impatient = self.withdrawn.at(now) >= WITHDRAWN_MIN.max(WITHDRAWN_PER_ADMITTED * self.admitted.at(now));
+        self.patience.timeout(now).is_some() || (is_impatient && waited < self.withdrawn_after.mul_f64(TOLERANCE))
+    }
 }
 
 impl Queues {
@@ -54,18 +70,19 @@ impl Queues {
     pub(super) fn pop(&mut self, has_slot: bool, now: Duration) -> Option<Held> {
         let admitted = |caller| self.histories.get(caller).map_or(0, |history| history.admitted.at(now) as u64);
         let (caller, queue) = self.by_caller.iter().min_by_key(|(caller, _)| admitted(*caller))?;
-        let times_out = self.timeout(*caller, now).is_some();
+        let waited = now.saturating_sub(queue.values().next()?.arrived);
+        let times_out = self.histories.get(caller).is_some_and(|history| history.expects_timeout(waited, now));
         let (_, &held) = if times_out || !has_slot { queue.last_key_value() } else { queue.first_key_value() }?;
 
         self.remove(&held);
         Some(held)
     }
 
-    /// Takes the requests that have waited too long. `wait_max` gets the timeout of their caller.
+    /// Takes the requests that have waited too long. `wait_max` gets the timeout of their caller, if it has only one.
     pub(super) fn take_overdue(&mut self, wait_max: &dyn Fn(Option<Duration>) -> Duration, now: Duration) -> Vec<Held> {
         let mut overdue = Vec::new();
         for (caller, queue) in &self.by_caller {
-            let wait_max = wait_max(self.timeout(*caller, now));
+            let wait_max = wait_max(self.histories.get(caller).and_then(|history| history.patience.only_timeout(now)));
             overdue.extend(queue.values().take_while(|held| now.saturating_sub(held.arrived) > wait_max));
         }
         for held in &overdue {

@@ -15,6 +15,7 @@ mod drawn_days;
 mod envoy;
 mod good_days;
 mod inputs;
+mod mixed_timeouts;
 mod results;
 mod sidecar;
 mod trials;
