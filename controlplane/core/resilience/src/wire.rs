@@ -17,6 +17,9 @@ pub const MARK_HEADERS: [&str; 2] = [UNDELIVERED_HEADER, SHED_HEADER];
 /// The body of the reply to a shed request.
 pub const SHED_TEXT: &str = "the service is overloaded";
 
+/// The details of that reply in access logs.
+pub const SHED_DETAILS: &str = "request_shed";
+
 /// How often an undelivered request is sent to another instance.
 pub const REDELIVERIES_MAX: u32 = 4;
 
@@ -24,9 +27,6 @@ pub const REDELIVERIES_MAX: u32 = 4;
 pub const ABANDONED_STAT: &str = "upstream_rq_abandoned";
 pub const UNDELIVERED_STAT: &str = "upstream_rq_undelivered";
 pub const SHED_STAT: &str = "upstream_rq_shed";
-/// The counter of the failed and undelivered attempts that the client has not seen, because the proxy has sent the request
-/// to another instance without a retry policy.
-pub const HIDDEN_STAT: &str = "upstream_rq_hidden_failure";
 
 /// The namespace and the key in a cluster's metadata that hold its [`ClusterPolicy`] in JSON.
 pub const METADATA: &str = "weft.resilience";
@@ -35,11 +35,22 @@ pub const METADATA_KEY: &str = "policy";
 /// The static cluster through which Envoy reaches its advisor.
 pub const ADVISOR_CLUSTER: &str = "local_advisor";
 
-/// The gRPC metadata in which Envoy tells its advisor the cluster and the caller of a request.
+/// The gRPC metadata in which Envoy tells its advisor the cluster of a request.
 pub const CLUSTER_HEADER: &str = "x-weft-cluster";
 
-/// Envoy's runtime key for the share of the outbound requests whose response time the advisor gets.
-pub const TIMING_KEY: &str = "weft.timing";
+/// The attributes that tell the advisor who has sent a request, and whether its response is the application's.
+pub const CALLER_ATTRIBUTE: &str = "connection.uri_san_peer_certificate";
+pub const DETAILS_ATTRIBUTE: &str = "response.code_details";
+pub const SIZE_ATTRIBUTE: &str = "request.size";
+
+/// A longer request is an upload. Where a proxy cannot tell when it ends, its time says nothing about the application.
+pub const UPLOAD_BYTES: usize = 64 << 10;
+
+/// The access logs that Envoy sends to its advisor: of outbound requests, and of inbound ones that have taken at least
+/// [`SLOW_MS`]. Each name is also the runtime key for the share of these requests that are logged.
+pub const OUTBOUND_LOG: &str = "weft.outbound_times";
+pub const SLOW_LOG: &str = "weft.slow_requests";
+pub const SLOW_MS: u32 = 100;
 
 /// Envoy's runtime key for the percentage of the requests to an application that the advisor has to admit.
 #[must_use]

@@ -187,14 +187,13 @@ fn reporter(proxy: &ProxyId, interval: Duration, covered: Duration) -> Reporter 
     Reporter { node, id, interval, covered, silence: Duration::ZERO }
 }
 
-/// Hidden failures count as failed responses, so that a broken version does not look good.
 fn sample(cluster: &ClusterReport) -> Sample {
     let counts = &cluster.counts;
     Sample {
-        responses: counts[Count::Requests].saturating_add(cluster.hidden_failures),
+        responses: counts[Count::Requests],
         attempts: cluster.attempts,
         retries: counts[Count::Retries],
-        errors: counts[Count::Errors].saturating_add(cluster.hidden_failures),
+        errors: counts[Count::Errors],
         client_errors: counts[Count::ClientErrors],
         ..Sample::timed(counts.buckets(), cluster.mean_ms)
     }
@@ -246,11 +245,10 @@ mod tests {
     }
 
     #[test]
-    fn abandoned_requests_fail_everywhere_and_hidden_failures_only_in_canaries() {
-        let cluster =
-            counted(&[("rq_2xx", 100), ("rq_abandoned", 10), ("rq_hidden_failure", 1), ("rq_undelivered", 1)]);
+    fn abandoned_requests_are_errors_of_edges_and_canaries() {
+        let cluster = counted(&[("rq_2xx", 100), ("rq_abandoned", 10), ("rq_undelivered", 1)]);
         assert_eq!((cluster.counts[Count::Requests], cluster.counts[Count::Errors]), (110, 10));
-        assert_eq!((sample(&cluster).responses, sample(&cluster).errors), (111, 11));
+        assert_eq!((sample(&cluster).responses, sample(&cluster).errors), (110, 10));
 
         let frozen = counted(&[("cx_total", 30), ("rq_abandoned", 10)]);
         assert_eq!(frozen.counts.figures(5, None).error_rate, Some(1.0));

@@ -15,7 +15,7 @@ use weft_model::{Datacenter, ServiceName};
 use weft_names::cluster_name::{Prefix, split_statistic};
 use weft_names::detection::{self, Detected};
 use weft_names::{ClusterName, Place, ServerName};
-use weft_resilience::wire::{ABANDONED_STAT, HIDDEN_STAT, SHED_STAT, UNDELIVERED_STAT};
+use weft_resilience::wire::{ABANDONED_STAT, SHED_STAT, UNDELIVERED_STAT};
 use weft_state::StateView;
 
 use super::counts::{Count, Counts};
@@ -56,8 +56,6 @@ pub(super) struct ClusterReport {
     pub(super) mean_ms: Option<f64>,
     /// The bits of the protocols that the TCP connections carry.
     pub(super) detected: u64,
-    /// The failed attempts that the proxy has repeated at another instance, so that no client has seen them.
-    pub(super) hidden_failures: u64,
     abandoned: u64,
     server_errors: u64,
     grpc_failures: u64,
@@ -177,8 +175,7 @@ impl ClusterReport {
             FORWARDED => add(&mut self.forwarded_connections),
             "upstream_cx_none_healthy" => add(&mut self.without_endpoint),
             ABANDONED_STAT => add(&mut self.abandoned),
-            HIDDEN_STAT => add(&mut self.hidden_failures),
-            // Each of these attempts is also a hidden failure or an error.
+            // Each of these attempts is also a retry or an error.
             UNDELIVERED_STAT | SHED_STAT => {}
             _ if stat.starts_with("grpc.") && stat.ends_with(".failure") => add(&mut self.grpc_failures),
             _ => return None,
