@@ -97,8 +97,12 @@ pub(crate) async fn summary(call: ApiCall) -> ApiResult {
     // Servers of version 0.4 refuse the call, and `summary` already names the silent ones.
     let reports = SymptomReport::merge(symptoms.split().0);
     let local = &call.host.agent.node.datacenter;
-    let mut sick_instances = sick::find(&view, local, &reports, &|need| judge.filter.shows(need));
+    let mut sick_instances = sick::find(&judge.calls, local, &reports, &|need| judge.filter.shows(need));
     sick_instances.retain(|row| selects(&query, row));
+    if query.from.is_none() {
+        let is_selected = |service: &ServiceName| query.service.iter().chain(&query.to).all(|only| only == service);
+        sick_instances.extend(sick::excluded(&view, local, &is_selected, &|need| judge.filter.shows(need)));
+    }
 
     let EdgeSummary { since, servers, omitted, edges, services, total, incoming, remote_services, not_known } = summary;
     Ok(Answer::json(EdgesAnswer {

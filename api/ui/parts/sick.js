@@ -1,5 +1,5 @@
 // @ts-check
-// The instances that proxies report as sick, and what the mesh does about them.
+// The instances that proxies and health checks report as sick, and what the mesh does about them.
 import { nothing } from '../lit.js';
 import { section } from './controls.js';
 import { mark, serviceLink, some } from './marks.js';
@@ -26,5 +26,5 @@ export function sickSection(edges, isShown) {
     rows.slice(0, ROWS_MAX),
   );
   const extent = rows.length > ROWS_MAX ? `${ROWS_MAX} of ${rows.length}, ` : '';
-  return section('Sick instances', content, `${extent}as proxies report them now`);
+  return section('Sick instances', content, `${extent}as proxies and health checks report them now`);
 }

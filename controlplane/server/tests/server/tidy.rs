@@ -52,7 +52,18 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/proxy/config.rs", &["Resources"]),
     (
         "commands/stat.rs",
-        &["RemoteServices", "NotKnown", "Window", "Since", "Servers", "Omitted", "Services", "Total", "State"],
+        &[
+            "RemoteServices",
+            "SickInstances",
+            "NotKnown",
+            "Window",
+            "Since",
+            "Servers",
+            "Omitted",
+            "Services",
+            "Total",
+            "State",
+        ],
     ),
     ("commands/troubleshoot/upstreams.rs", &["Upstreams"]),
     // The other sources are written back as they were read.

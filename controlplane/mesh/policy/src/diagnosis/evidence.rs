@@ -93,6 +93,15 @@ impl ClusterOutcomes {
 }
 
 impl Sample {
+    /// Whether this sample of a failover target shows that it has taken most calls since a sample of the primary target.
+    pub(super) fn supersedes(&self, primary: &Self) -> bool {
+        // Envoy counts all requests under the primary target, and only connections under the others.
+        if primary.counts.requests > 0 && !self.counts.are_requests() {
+            return false;
+        }
+        self.age < primary.age || (self.age == primary.age && self.counts.calls() > primary.counts.calls())
+    }
+
     /// `3 of 5 requests, reported 2 s ago`.
     pub(super) fn share(&self, count: u32) -> String {
         let all = self.counts.calls().max(1);
@@ -165,7 +174,7 @@ fn series<'a>(case: &Case<'a>, proxies: &[Instance], is_wanted: impl Fn(&Instanc
 
 impl Series<'_> {
     /// The age of the newest report with calls.
-    fn age(&self) -> Duration {
+    pub(super) fn age(&self) -> Duration {
         self.cluster.samples.first().map_or(Duration::MAX, |sample| sample.age)
     }
 
@@ -249,6 +258,20 @@ fn without_prefixes(cluster: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failover_target_counts_once_it_gets_most_calls() {
+        let sample = |seconds, requests| {
+            let counts = CallCounts { requests, connections: 1, ..CallCounts::default() };
+            Sample { age: Duration::from_secs(seconds), counts, ..Sample::default() }
+        };
+        let primary = sample(5, 16);
+
+        assert!(sample(0, 1).supersedes(&primary));
+        assert!(sample(5, 200).supersedes(&primary), "the primary gets only probes");
+        assert!(!sample(10, 200).supersedes(&primary), "the calls have returned");
+        assert!(!sample(0, 0).supersedes(&primary), "connections say nothing about requests");
+    }
 
     #[test]
     fn a_connection_alone_is_no_answer() {

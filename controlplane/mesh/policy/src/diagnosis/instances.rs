@@ -4,7 +4,7 @@ use serde_json::json;
 use weft_mesh::endpoints;
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
-use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
+use weft_model::health::{Check, CheckStatus, SERF_HEALTH};
 use weft_model::{ServiceName, rfc3339};
 use weft_state::Instance;
 
@@ -14,6 +14,7 @@ use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::Leg;
 use crate::observed::proxies::{ProxyRow, SyncState};
 use crate::patch::Patch;
+use crate::verdicts::sick::is_maintenance;
 
 /// The number of characters of a check's output that are shown.
 const OUTPUT_MAX: usize = 400;
@@ -93,7 +94,8 @@ pub(super) fn check(case: &Case<'_>, target: &Target) -> Vec<Step> {
     }
 
     // An instance without a weight gets no calls. Explain one of these, preferably one that a command can fix.
-    let healthy = endpoints::count(case.view, &target.datacenter, target).healthy;
+    let count = endpoints::count(case.view, &target.datacenter, target);
+    let healthy = count.healthy;
     let counted = format!("{healthy} of {} instances of {name} are passing", instances.len());
     let excluded = instances.iter().filter(|(instance, weight)| weight.is_none() && case.sees(instance));
     let cause = excluded
@@ -101,6 +103,14 @@ pub(super) fn check(case: &Case<'_>, target: &Target) -> Vec<Step> {
         .map(|(instance, _)| unhealthy(case, instance))
         .min_by_key(|step| step.commands.is_empty());
     let cause = cause.map(|cause| Step { message: format!("{counted}: {}", cause.message), ..cause });
+    if let Some(called) = count.last_resort {
+        // These sidecars cannot report without their agents, so the caller's reports decide.
+        let remedy = format!(
+            "The instances of {name} whose agent is silent get calls as a last resort ({called} of {})",
+            count.all
+        );
+        return vec![Step::note(cause.map_or(counted, |cause| cause.message)), Step::note(remedy)];
+    }
     if healthy == 0 {
         let advice = "\"weft lint\" shows unusable addresses. To see the checks, the token needs node:read.";
         return vec![cause.unwrap_or_else(|| Step::failed(Cause::Unhealthy, counted, advice))];
@@ -339,10 +349,6 @@ fn worst_check(case: &Case<'_>, sidecar: &Instance) -> Option<std::sync::Arc<Che
         .map(|check| check.value)
         .filter(|check| check.status != CheckStatus::Passing && is_shown(check));
     failing.min_by_key(|check| (check.status != CheckStatus::Critical, check.id != SERF_HEALTH, !is_maintenance(check)))
-}
-
-fn is_maintenance(check: &Check) -> bool {
-    check.id == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE_PREFIX)
 }
 
 fn short(text: &str) -> String {

@@ -125,8 +125,10 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
     let needs_calls = reads_called && !has(&steps, StepStatus::Failed);
     if needs_calls {
         steps.extend(traffic::check(case));
-        steps.extend(symptoms::notes(case));
         steps.extend(plain::check(case));
+    }
+    if reads_called {
+        add_notes(&mut steps, symptoms::notes(case));
     }
     steps.extend(intentions::last_refusal(case));
     for server in &case.seen.unreported {
@@ -146,6 +148,13 @@ pub fn diagnose(case: &Case<'_>) -> (Diagnosis, bool) {
         Verdict::Works
     };
     (Diagnosis { verdict, steps }, needs_calls)
+}
+
+/// Adds notes before the first failed step, because clients show nothing after it. A note never replaces a step.
+fn add_notes(steps: &mut Vec<Step>, mut notes: Vec<Step>) {
+    notes.retain(|note| steps.iter().all(|step| step.message != note.message));
+    let position = steps.iter().position(|step| step.outcome == StepStatus::Failed).unwrap_or(steps.len());
+    steps.splice(position..position, notes);
 }
 
 /// The steps for a reader who may not read the called service, such as the caller's team.
@@ -370,4 +379,19 @@ fn to_outside(case: &Case<'_>) -> Diagnosis {
     let advice = format!("\"weft explain {from} {to}\" names the rule. {listing}");
     let step = Step::failed(Cause::Intention, format!("{from} may not call the direct destination {to}"), advice);
     Diagnosis { verdict: Verdict::Fails, steps: vec![step] }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notes_precede_the_cause_and_do_not_repeat_it() {
+        let cause = Step::failed(Cause::Overloaded, "api-1 sheds".to_owned(), "Add instances.");
+        let note = Step::note("api-2 hangs".to_owned());
+        let mut steps = vec![cause.clone()];
+
+        add_notes(&mut steps, vec![Step::note(cause.message.clone()), note.clone()]);
+        assert_eq!(steps, [note, cause]);
+    }
 }

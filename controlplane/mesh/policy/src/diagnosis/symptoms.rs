@@ -1,6 +1,8 @@
 //! Names the sick instances of a call's targets.
 
+use weft_mesh::call::CallView;
 use weft_model::discovery_chain::Target;
+use weft_resilience::report::Remedy;
 use weft_state::Instance;
 
 use super::report::{Cause, Step};
@@ -36,7 +38,7 @@ fn seen_by_callers(case: &Case<'_>) -> Vec<SickRow> {
         report.shed = 0;
         report.endpoints.retain(|endpoint| targets.iter().any(|target| target.service == endpoint.target.service));
     }
-    sick::find(case.view, &case.mesh.scope().datacenter, &reports, case.allows)
+    sick_rows(case, &reports)
 }
 
 fn shedding(case: &Case<'_>, target: &Target) -> Vec<SickRow> {
@@ -44,7 +46,20 @@ fn shedding(case: &Case<'_>, target: &Target) -> Vec<SickRow> {
     for report in &mut reports {
         report.endpoints.clear();
     }
-    sick::find(case.view, &case.mesh.scope().datacenter, &reports, case.allows)
+    sick_rows(case, &reports)
+}
+
+/// Whether a proxy of the caller reports that it keeps calls from a target, except for probes.
+pub(super) fn avoids(case: &Case<'_>, proxy: &Instance, target: &Target) -> bool {
+    let reports = reports_of(case, std::slice::from_ref(proxy));
+    reports.iter().flat_map(|report| &report.endpoints).any(|endpoint| {
+        endpoint.target.service == target.service && matches!(endpoint.remedy, Remedy::FailedOver | Remedy::Probing)
+    })
+}
+
+fn sick_rows(case: &Case<'_>, reports: &[SymptomReport]) -> Vec<SickRow> {
+    let calls = CallView::of(case.mesh, case.view, case.question.now);
+    sick::find(&calls, &case.mesh.scope().datacenter, reports, case.allows)
 }
 
 fn reports_of(case: &Case<'_>, proxies: &[Instance]) -> Vec<SymptomReport> {

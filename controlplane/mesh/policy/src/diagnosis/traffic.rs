@@ -18,6 +18,9 @@ use crate::observed::{CallCounts, Sample};
 /// How long calls that have worked are evidence.
 const SUCCESS_MAX: Duration = Duration::from_secs(60);
 
+/// How long a refused connection outweighs later requests that have worked.
+const CONNECT_FAILURE_MAX: Duration = Duration::from_secs(8);
+
 /// How much earlier than its report a refusal may seem to be.
 const CLOCK_SLACK: Duration = Duration::from_millis(250);
 
@@ -53,7 +56,15 @@ pub(super) fn check(case: &Case<'_>) -> Vec<Step> {
     let mut idle = Vec::new();
 
     for target in &targets {
-        let judged = Traffic::to(case, target).judge();
+        let mut traffic = Traffic::to(case, target);
+        if let Some(failover) = traffic.failover() {
+            let receiver = case.name(failover.target);
+            steps.push(Step::note(format!("Calls fail over from {} to {receiver}", case.name(target))));
+            traffic = failover;
+        }
+
+        let target = traffic.target;
+        let judged = traffic.judge();
         if judged.is_none() {
             idle.push(Step::note(format!("No recent call has gone to {}", case.name(target))));
         }
@@ -164,12 +175,41 @@ impl<'a> Traffic<'a> {
         Self { case, target, sent: case.sent(target), delivery, changed, fixed }
     }
 
+    /// The calls to the failover target that the caller's proxies have chosen although this target passes its checks.
+    fn failover(&self) -> Option<Self> {
+        let case = self.case;
+        let legs = routes::legs(case.explanation).filter(|leg| leg.call.target == *self.target);
+        let targets = legs.flat_map(|leg| &leg.targets).map(|(target, _)| target);
+        let others = targets.filter(|target| *target != self.target && case.shows(target));
+
+        let receivers = others.map(|target| Self::to(case, target)).filter(|other| self.has_moved_to(other));
+        receivers.min_by_key(|receiver| receiver.sent.iter().map(Series::age).min())
+    }
+
+    /// Whether some proxies now call another target instead, including all whose calls have failed here.
+    fn has_moved_to(&self, other: &Self) -> bool {
+        let mut has_any_moved = false;
+        for series in &self.sent {
+            let Some(here) = series.cluster.samples.first() else { continue };
+            let of_proxy = other.sent.iter().filter(|sent| super::id(&sent.proxy) == super::id(&series.proxy));
+            let mut samples = of_proxy.filter_map(|sent| sent.cluster.samples.first());
+
+            if samples.any(|there| there.supersedes(here)) && symptoms::avoids(self.case, &series.proxy, self.target) {
+                has_any_moved = true;
+            } else if here.counts.is_many(self.failed(series, here)) {
+                return false;
+            }
+        }
+        has_any_moved
+    }
+
     /// Says whether the calls work, or why they fail. `None` if no reported call says anything about the present.
     ///
     /// `sent` holds the reports of the caller's proxies, and `delivery` those of the called sidecars about their
     /// applications. Reports that ended before the Raft index `changed` are obsolete.
     fn judge(&self) -> Option<Step> {
-        let cause = self.delivery.unreachable().or_else(|| self.delivery.overflow()).or_else(|| self.refusal());
+        let unreachable = if self.are_connect_failures_over() { None } else { self.delivery.unreachable() };
+        let cause = unreachable.or_else(|| self.delivery.overflow()).or_else(|| self.refusal());
         if cause.is_some() {
             return cause;
         }
@@ -195,6 +235,19 @@ impl<'a> Traffic<'a> {
         // The calls have neither failed nor succeeded, so they may still wait for an answer.
         let mut latest = self.sent.iter().filter_map(|series| series.cluster.latest(self.changed));
         if latest.any(|sample| sample.counts.lacks_answer()) { self.delivery.hanging() } else { None }
+    }
+
+    /// Whether requests have worked long after the applications' last refused connection. A called sidecar has nothing
+    /// newer to report while one TCP connection carries all requests.
+    fn are_connect_failures_over(&self) -> bool {
+        let delivered = self.delivery.series.iter().flat_map(|series| &series.cluster.samples);
+        let failures = delivered.filter(|sample| sample.counts.connect_failures > 0);
+        let Some(last_failure) = failures.map(|sample| sample.age).min() else { return false };
+
+        let mut sent = self.sent.iter().filter_map(|series| series.cluster.latest(self.changed));
+        sent.any(|Sample { age, counts, .. }| {
+            counts.requests > 0 && !counts.is_many(counts.failures()) && *age + CONNECT_FAILURE_MAX < last_failure
+        })
     }
 
     /// The failed calls in a report, without those that the current configuration is known not to fail.
@@ -537,7 +590,8 @@ impl<'a> Traffic<'a> {
         let name = self.case.name(self.target);
         let both_sides = || self.sent.iter().chain(&self.delivery.series);
 
-        if self.delivery.series.iter().any(|series| self.was_refusing_connections(series)) {
+        let has_refused = self.delivery.series.iter().any(|series| self.was_refusing_connections(series));
+        if has_refused && !self.are_connect_failures_over() {
             let message = format!("The application of {name} has refused connections until a moment ago");
             return Some(Step::unknown(message, call_again(self.case)));
         }

@@ -3,14 +3,20 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use serde_json::json;
+use weft_mesh::call::CallView;
 use weft_model::acl::{AccessLevel, Permission, permission};
+use weft_model::catalog::Node;
+use weft_model::health::{Check, CheckStatus, Definition, NODE_MAINTENANCE, SERF_HEALTH};
+use weft_model::registration::Registration;
+use weft_model::{Command, feature};
 use weft_policy::observed::{CalledTarget, SickEndpoint, SymptomReport};
 use weft_policy::verdicts::sick::{self, SickRow};
 use weft_resilience::health::Symptom::{self, Failing, Hanging, Slow};
 use weft_resilience::report::Remedy::{self, Ejected, FailedOver, NoAlternative, Probing};
 use weft_state::{State, StateView};
 
-use crate::large_mesh::{after, sidecars};
+use crate::large_mesh::{after, entry, mesh, sidecars};
 
 /// The port of `api-1`.
 const SECOND: Option<u16> = Some(20_001);
@@ -85,10 +91,83 @@ fn the_newest_report_of_a_proxy_counts() {
     assert_eq!(Vec::from_iter(merged.iter().map(|report| report.age.as_secs())), [1]);
 }
 
+#[test]
+fn a_failed_check_is_a_note_except_during_maintenance() {
+    let state = after(&registered(), [critical("ready", "api-1")]);
+    assert_eq!(excluded(&state, &|_| true), ["api: api-1 on n1 fails a health check; it gets no calls"]);
+    assert!(excluded(&after(&state, [critical(NODE_MAINTENANCE, "")]), &|_| true).is_empty());
+
+    let of_api = permission::service("api", AccessLevel::Read);
+    assert!(excluded(&state, &|need| *need == of_api).is_empty());
+    assert!(excluded(&state, &|need| *need != of_api).is_empty());
+}
+
+#[test]
+fn the_notes_about_a_silent_agent_are_bounded_and_name_the_last_resort() {
+    for (is_on, remedy) in [(true, "it gets calls as a last resort"), (false, "it gets no calls")] {
+        let instances = sidecars(vec![("api".to_owned(), "db".to_owned()); 9]);
+        let choice = entry(json!({"Kind": "service-defaults", "Name": "api", "LastResort": is_on}));
+        let commands = [Command::Level(feature::LEVEL), instances, choice, critical(SERF_HEALTH, "")];
+
+        let notes = excluded(&after(&State::default(), commands), &|_| true);
+        assert_eq!(notes.len(), 5);
+        assert_eq!(notes[0], format!("api: api-0 on n1 has a silent agent; {remedy}"));
+    }
+}
+
+#[test]
+fn a_denied_tcp_caller_makes_no_instance_sick() {
+    let reports = [report("web-2", endpoint(SECOND, Failing, Ejected, 5))];
+    for (action, wanted) in [("allow", 1), ("deny", 0)] {
+        let sources = json!([{"Name": "web", "Action": action}]);
+        let intention = entry(json!({"Kind": "service-intentions", "Name": "api", "Sources": sources}));
+        assert_eq!(rows_in(&after(&registered(), [intention]), &reports, &|_| true).len(), wanted);
+    }
+}
+
 fn rows(reports: &[SymptomReport], allows: &dyn Fn(&Permission) -> bool) -> Vec<SickRow> {
+    rows_in(&registered(), reports, allows)
+}
+
+fn rows_in(state: &State, reports: &[SymptomReport], allows: &dyn Fn(&Permission) -> bool) -> Vec<SickRow> {
+    let view = StateView::new(state);
+    let calls = CallView::of(&mesh(), &view, None);
+    sick::find(&calls, &"dc1".into(), reports, allows)
+}
+
+fn excluded(state: &State, allows: &dyn Fn(&Permission) -> bool) -> Vec<String> {
+    let rows = sick::excluded(&StateView::new(state), &"dc1".into(), &|service| service.as_str() == "api", allows);
+    assert!(rows.iter().all(|row| !row.fault));
+    rows.into_iter().map(|row| row.message).collect()
+}
+
+fn critical(id: &str, instance: &str) -> Command {
+    let node = Node { name: "n1".into(), ..Node::default() };
+    let check = Check {
+        node: "n1".into(),
+        id: id.into(),
+        name: id.into(),
+        service_id: instance.into(),
+        status: CheckStatus::Critical,
+        notes: String::new(),
+        output: String::new(),
+        service_name: "".into(),
+        service_tags: Vec::new(),
+        kind: String::new(),
+        definition: Definition::default(),
+        definition_public: false,
+    };
+    Command::Register(Box::new(Registration {
+        node,
+        skip_node_update: true,
+        checks: vec![check],
+        ..Registration::default()
+    }))
+}
+
+fn registered() -> State {
     let registration = sidecars(["api", "api", "web", "web"].map(|name| (name.to_owned(), "db".to_owned())));
-    let state = after(&State::default(), [registration]);
-    sick::find(&StateView::new(&state), &"dc1".into(), reports, allows)
+    after(&State::default(), [Command::Level(feature::LEVEL), registration])
 }
 
 fn report(proxy: &str, endpoint: SickEndpoint) -> SymptomReport {

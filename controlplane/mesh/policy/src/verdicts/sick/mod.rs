@@ -4,6 +4,7 @@
 //! SymptomReport of each proxy ─> the registered instances at its addresses ─> one SickRow for each instance or service
 //! ```
 
+mod excluded;
 mod locate;
 mod text;
 
@@ -13,15 +14,20 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use weft_mesh::ProxyId;
+use weft_mesh::call::{CallView, Caller};
 use weft_model::acl::{AccessLevel, Permission, permission};
+use weft_model::catalog::ServiceKind;
+use weft_model::intention::Action;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_resilience::health::Symptom;
 use weft_resilience::report::Remedy;
-use weft_state::StateView;
 use weft_state::wire::OpenEnum;
 
+pub use self::excluded::excluded;
+pub(crate) use self::excluded::is_maintenance;
 use self::locate::Locator;
 use crate::observed::{CalledTarget, SickEndpoint, SymptomReport};
+use crate::topology;
 
 /// An instance that is probed without losses is no fault after the first time, and is not listed after the second.
 const QUIET_FAULT_MAX: Duration = Duration::from_secs(15);
@@ -33,7 +39,7 @@ const HARMLESS_SECONDS_MIN: u64 = 10;
 /// The most instances that one row names.
 const INSTANCES_MAX: usize = 20;
 
-/// An instance, or all instances of a service, that proxies currently report as sick.
+/// An instance, or all instances of a service, that proxies or health checks currently report as sick.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SickInstance"))]
 #[serde(rename_all = "PascalCase", default)]
@@ -52,7 +58,7 @@ pub struct SickRow {
     pub instances: Vec<InstanceName>,
     pub symptom: OpenEnum<InstanceSymptom>,
     pub remedy: OpenEnum<InstanceRemedy>,
-    /// The services whose proxies see the symptom. An overloaded instance has none, because its own sidecar reports it.
+    /// The services whose proxies see the symptom. Empty if a health check or the instance's own sidecar reports it.
     pub callers: BTreeSet<ServiceName>,
     /// The number of calling proxies that see the symptom.
     pub proxies: usize,
@@ -90,6 +96,8 @@ pub enum InstanceSymptom {
     Hanging,
     Slow,
     Overloaded,
+    FailedCheck,
+    SilentAgent,
 }
 
 /// What proxies do about a sick instance.
@@ -102,6 +110,8 @@ pub enum InstanceRemedy {
     Probing,
     NoAlternative,
     Shedding,
+    Excluded,
+    LastResort,
 }
 
 /// What the entries of several proxies have in common if they belong to one row.
@@ -121,11 +131,12 @@ struct Entry<'a> {
 
 /// Returns the rows that a reader with the permissions `allows` may see in the datacenter `local`, faults first.
 pub fn find(
-    view: &StateView<'_>,
+    calls: &CallView<'_>,
     local: &Datacenter,
     reports: &[SymptomReport],
     allows: &dyn Fn(&Permission) -> bool,
 ) -> Vec<SickRow> {
+    let view = calls.router.view;
     let reads = |service: &ServiceName| allows(&permission::service(service, AccessLevel::Read));
     let mut locator = Locator::new(view, local);
     let mut groups = BTreeMap::<_, Vec<Entry<'_>>>::new();
@@ -138,11 +149,15 @@ pub fn find(
             rows.push(overloaded(locate::name(&registered), report.shed));
         }
 
+        // Intentions do not apply to the connections that these gateways make for others.
+        let is_relay =
+            [ServiceKind::MeshGateway, ServiceKind::TerminatingGateway].contains(&registered.service.value.kind);
         for endpoint in report.endpoints.iter().filter(|endpoint| is_listed(endpoint)) {
             // The names of a peer's services mean nothing to ACL rules.
             let guarded = if endpoint.target.peer.is_empty() { &endpoint.target.service } else { caller };
             let proxy = ProxyId { node: report.node.clone(), id: report.id.clone() };
             if reads(guarded)
+                && (is_relay || !is_refused(calls, caller, &endpoint.target))
                 && let Some(key) = row_key(&mut locator, &proxy, endpoint)
             {
                 groups.entry(key).or_default().push(Entry { proxy, caller: caller.clone(), endpoint });
@@ -156,8 +171,21 @@ pub fn find(
         row.message = text::message(row);
         row.instances.truncate(INSTANCES_MAX);
     }
-    let (faults, notes): (Vec<_>, Vec<_>) = rows.into_iter().partition(|row| row.fault);
-    [faults, notes].concat()
+    // An instance that is being probed may already have recovered.
+    rows.sort_by_key(|row| (!row.fault, row.remedy == OpenEnum::Known(InstanceRemedy::Probing)));
+    rows
+}
+
+/// Whether intentions close the caller's TCP connections, which its proxy cannot tell from a failure of the instance.
+fn is_refused(calls: &CallView<'_>, from: &ServiceName, target: &CalledTarget) -> bool {
+    if !target.peer.is_empty() || topology::is_unguarded(calls.router.view, &target.service) {
+        return false;
+    }
+
+    let caller = Caller::own(from);
+    let guard = calls.guard(&target.service);
+    let has_closed_port = guard.ports.names().any(|port| guard.refuses_handshake(&caller, port));
+    has_closed_port && calls.ruling(from, &target.service).action != Some(Action::Allow)
 }
 
 fn overloaded(instance: InstanceName, shed: u64) -> SickRow {

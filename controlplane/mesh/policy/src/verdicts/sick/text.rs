@@ -9,12 +9,19 @@ const NAMES_MAX: usize = 3;
 
 /// `api: api-2 on n2 does not answer; ejected (seen by 2 callers for 12 s, 7 attempts lost)`.
 pub(super) fn message(row: &SickRow) -> String {
+    format!("{} ({})", summary(row), evidence(row))
+}
+
+/// The message without the evidence of proxies.
+pub(super) fn summary(row: &SickRow) -> String {
     let symptom = match &row.symptom {
         OpenEnum::Known(InstanceSymptom::Unreachable) => "is unreachable",
         OpenEnum::Known(InstanceSymptom::Failing) => "answers with errors",
         OpenEnum::Known(InstanceSymptom::Hanging) => "does not answer",
         OpenEnum::Known(InstanceSymptom::Slow) => "is slow",
         OpenEnum::Known(InstanceSymptom::Overloaded) => "is overloaded",
+        OpenEnum::Known(InstanceSymptom::FailedCheck) => "fails a health check",
+        OpenEnum::Known(InstanceSymptom::SilentAgent) => "has a silent agent",
         OpenEnum::Unknown(name) => name,
     };
     let remedy = match &row.remedy {
@@ -23,9 +30,11 @@ pub(super) fn message(row: &SickRow) -> String {
         OpenEnum::Known(InstanceRemedy::Probing) => "being probed for recovery",
         OpenEnum::Known(InstanceRemedy::NoAlternative) => "still called, for lack of an alternative",
         OpenEnum::Known(InstanceRemedy::Shedding) => "its sidecar sheds requests",
+        OpenEnum::Known(InstanceRemedy::Excluded) => "it gets no calls",
+        OpenEnum::Known(InstanceRemedy::LastResort) => "it gets calls as a last resort",
         OpenEnum::Unknown(name) => name,
     };
-    format!("{}: {} {symptom}; {remedy} ({})", service(row), subject(row), evidence(row))
+    format!("{}: {} {symptom}; {remedy}", service(row), subject(row))
 }
 
 fn service(row: &SickRow) -> String {
