@@ -24,6 +24,7 @@ const ORDER: &[&str] = &[
     "listener",
     "lifecycle",
     "upstream",
+    "gate",
     "conn",
     "clients",
     "fuzz",

@@ -5,20 +5,21 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
-use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
+use tonic::{Request, Response, Status};
 use weft_metrics::limits::{self, reports};
 use weft_names::stats::REPORT_INTERVAL_HEADER;
 use weft_proto::envoy::core::Node;
-use weft_proto::otlp::collector::metrics::v1::ExportMetricsServiceRequest;
 use weft_proto::otlp::collector::metrics::v1::metrics_service_client::MetricsServiceClient;
+use weft_proto::otlp::collector::metrics::v1::{ExportMetricsServiceRequest, ExportMetricsServiceResponse};
 use weft_proto::otlp::common::v1::{AnyValue, KeyValue, any_value};
-use weft_proto::otlp::metrics::v1::{ResourceMetrics, ScopeMetrics};
+use weft_proto::otlp::metrics::v1::{Metric, ResourceMetrics, ScopeMetrics};
 use weft_proto::otlp::resource::v1::Resource;
+use weft_resilience::report::{self, SickInstance};
 
-use crate::control_plane::{describe, node_name};
-use crate::stats::{Deltas, Stats};
+use crate::control_plane::{ControlPlane, describe, node_name};
+use crate::stats::{Deltas, Stats, increase};
 
 /// Envoy's default `stats_flush_interval`. The control plane can name another one in its responses.
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -46,14 +47,7 @@ pub(crate) async fn send(
         let metrics = deltas.next(&stats, SystemTime::now());
         let Some(channel) = connection.borrow().clone() else { continue };
 
-        let scope_metrics = vec![ScopeMetrics { metrics, ..ScopeMetrics::default() }];
-        let report = ResourceMetrics { resource: Some(resource(&node)), scope_metrics, ..ResourceMetrics::default() };
-        let mut request = Request::new(ExportMetricsServiceRequest { resource_metrics: vec![report] });
-        if let Some(token) = token.clone() {
-            request.metadata_mut().insert("x-consul-token", token);
-        }
-
-        match timeout(interval, MetricsServiceClient::new(channel).export(request)).await {
+        match timeout(interval, export(channel, token.as_ref(), resource(&node, &stats), metrics)).await {
             Ok(Ok(response)) => {
                 // The control plane chooses the interval.
                 let wanted = response
@@ -70,13 +64,8 @@ pub(crate) async fn send(
     }
 }
 
-/// The attributes that identify the proxy, and its limits that are nearly reached.
-fn resource(node: &Node) -> Resource {
-    let attribute = |(key, text): (&str, &str)| KeyValue {
-        key: key.to_owned(),
-        value: Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }),
-        ..KeyValue::default()
-    };
+/// The attributes that identify the proxy, its limits that are nearly reached, and the sick instances that it calls.
+fn resource(node: &Node, stats: &Stats) -> Resource {
     let names = [("service.name", &*node.cluster), ("service.instance.id", &node.id), ("weft.node", node_name(node))];
     let mut attributes = Vec::from(names.map(attribute));
 
@@ -84,5 +73,73 @@ fn resource(node: &Node) -> Resource {
     if !near.is_empty() {
         attributes.push(attribute((reports::ATTRIBUTE, near.as_str())));
     }
+
+    let sick = stats.sick_instances();
+    if !sick.is_empty() {
+        let json = serde_json::to_string(&sick).unwrap_or_default();
+        attributes.push(attribute((report::ATTRIBUTE, json.as_str())));
+    }
     Resource { attributes, ..Resource::default() }
+}
+
+/// What the advisor of an Envoy adds to that Envoy's own reports.
+pub struct Advice<'a> {
+    pub proxy_id: &'a str,
+    pub node_name: &'a str,
+    pub sick: Vec<SickInstance>,
+    /// The increases of counters, by their full names.
+    pub counts: Vec<(String, u64)>,
+}
+
+/// A connection to the control plane for [`Advice`].
+pub struct AdviceSender {
+    channel: Channel,
+    token: Option<AsciiMetadataValue>,
+}
+
+impl AdviceSender {
+    /// # Errors
+    /// The control plane cannot be reached, or its certificate is not trusted.
+    pub async fn connect(control_plane: &ControlPlane, address: &str) -> anyhow::Result<Self> {
+        Ok(Self { channel: crate::xds::connect(control_plane, address).await?, token: control_plane.token.clone() })
+    }
+
+    /// # Errors
+    /// The control plane has not accepted the report.
+    pub async fn send(&self, advice: &Advice<'_>) -> anyhow::Result<()> {
+        let sick = serde_json::to_string(&advice.sick)?;
+        let attributes = [
+            ("service.instance.id", advice.proxy_id),
+            ("weft.node", advice.node_name),
+            (report::ADVISOR_ATTRIBUTE, &sick),
+        ];
+        let resource = Resource { attributes: attributes.map(attribute).into(), ..Resource::default() };
+
+        let metrics = advice.counts.iter().map(|(name, count)| increase(name.clone(), *count)).collect();
+        export(self.channel.clone(), self.token.as_ref(), resource, metrics).await?;
+        Ok(())
+    }
+}
+
+async fn export(
+    channel: Channel,
+    token: Option<&AsciiMetadataValue>,
+    resource: Resource,
+    metrics: Vec<Metric>,
+) -> Result<Response<ExportMetricsServiceResponse>, Status> {
+    let scope_metrics = vec![ScopeMetrics { metrics, ..ScopeMetrics::default() }];
+    let report = ResourceMetrics { resource: Some(resource), scope_metrics, ..ResourceMetrics::default() };
+    let mut request = Request::new(ExportMetricsServiceRequest { resource_metrics: vec![report] });
+    if let Some(token) = token {
+        request.metadata_mut().insert("x-consul-token", token.clone());
+    }
+    MetricsServiceClient::new(channel).export(request).await
+}
+
+fn attribute((key, text): (&str, &str)) -> KeyValue {
+    KeyValue {
+        key: key.to_owned(),
+        value: Some(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }),
+        ..KeyValue::default()
+    }
 }

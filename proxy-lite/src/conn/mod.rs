@@ -42,8 +42,9 @@ use deadline::Deadline;
 use receive_buffer::ReceiveBuffer;
 use splice::Spliced;
 
-/// The default TCP keep-alive: a silent peer is probed after a minute.
-const KEEPALIVE: Keepalive = Keepalive { time: Some(Duration::from_secs(60)), interval: None, probes: None };
+/// The default TCP keep-alive: a peer that has vanished is noticed within 90 seconds.
+const KEEPALIVE: Keepalive =
+    Keepalive { time: Some(Duration::from_secs(60)), interval: Some(Duration::from_secs(10)), probes: Some(3) };
 
 /// The number of bytes that may wait unsent in the kernel. A peer that does not read would otherwise hold megabytes.
 const UNSENT_MAX: u32 = 128 << 10;
@@ -487,6 +488,17 @@ impl Conn {
             Ok(_) => Poll::Pending,
             Err(error) => Poll::Ready(error),
         }
+    }
+
+    /// Waits until the peer has ended its input, and reads ahead in order to see that. Behind much input, only a reset shows.
+    pub(crate) fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        const READ_AHEAD_MAX: usize = 64 << 10;
+        while self.input.len() < READ_AHEAD_MAX {
+            if matches!(ready!(self.poll_fill(cx)), Ok(0) | Err(_)) {
+                return Poll::Ready(());
+            }
+        }
+        self.poll_reset(cx).map(drop)
     }
 
     /// Waits until the peer has reset the connection or stream, without reading from it.

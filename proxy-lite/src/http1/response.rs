@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use httparse::Status;
 use memchr::memchr;
 use tokio::time::Instant;
+use weft_resilience::Outcome;
+use weft_resilience::wire::{SHED_HEADER, UNDELIVERED_HEADER};
 
 use super::ParseError;
 use super::body::{Body, Framing, Source};
@@ -42,6 +44,8 @@ pub(crate) struct RequestInfo {
     /// The client gets no header with the name of a rule: it is another proxy, which would believe the application, or it is
     /// outside the mesh.
     pub(crate) is_inbound: bool,
+    /// The value with which the called sidecar marks its own replies; `None`: no mark is believed.
+    pub(crate) mark: Option<[u8; 8]>,
     /// When a gRPC call ends, however far it has come, and by which limit.
     pub(crate) deadline: Option<(Instant, Expired)>,
 }
@@ -59,6 +63,7 @@ pub(super) const ORDINARY: RequestInfo = RequestInfo {
     is_bridged: false,
     grpc_web: None,
     is_inbound: false,
+    mark: None,
     deadline: None,
 };
 
@@ -66,6 +71,8 @@ pub(super) const ORDINARY: RequestInfo = RequestInfo {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Response {
     pub(crate) status: u16,
+    /// The outcome that the called sidecar has stated in place of a response of its application.
+    pub(crate) marked: Option<Outcome>,
     pub(crate) body: Body,
     /// Whether the connection to the endpoint can be reused.
     pub(crate) keeps_alive: bool,
@@ -152,7 +159,16 @@ pub(crate) fn read(
         out.extend_from_slice(part);
     }
     let drops_length = allows_no_length || info.grpc_web.is_some();
+    let mut marked = None;
     for header in &*parsed.headers {
+        // A mark is only valid for one hop. If it were passed on, an earlier caller could repeat a request that has run.
+        if let Some(outcome) = marked_by(header.name) {
+            if info.mark.is_some_and(|mark| mark == header.value) {
+                marked = Some(outcome);
+            }
+            continue;
+        }
+
         // `RULE_HEADER` names the RBAC rule that denied a request. An application must not forge it for a calling
         // proxy, and clients outside the mesh must not see it. `is_inbound` covers both cases.
         let is_dropped = (info.is_inbound && header.name.eq_ignore_ascii_case(RULE_HEADER))
@@ -185,7 +201,18 @@ pub(crate) fn read(
     {
         handshake.complete(out);
     }
-    Ok(Some(Response { status, body, keeps_alive, ends_by_closing, framing, length }))
+    Ok(Some(Response { status, marked, body, keeps_alive, ends_by_closing, framing, length }))
+}
+
+#[inline]
+const fn marked_by(header: &str) -> Option<Outcome> {
+    if header.eq_ignore_ascii_case(UNDELIVERED_HEADER) {
+        Some(Outcome::Undelivered)
+    } else if header.eq_ignore_ascii_case(SHED_HEADER) {
+        Some(Outcome::Shed)
+    } else {
+        None
+    }
 }
 
 /// The value of a header with a space in the place of each fold (RFC 9112, 5.2).

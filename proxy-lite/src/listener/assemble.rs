@@ -555,6 +555,7 @@ impl Assembler<'_> {
 
         let stats = self.stats.cluster(name);
         stats.members(&endpoints.list);
+        stats.set_health(balance.health_report());
         Ok(Arc::new(Target {
             cluster: Arc::clone(cluster),
             endpoints,

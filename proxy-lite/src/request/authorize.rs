@@ -293,7 +293,7 @@ fn selected_headers(head: &[u8], names: &HeaderNames) -> Vec<(String, Vec<u8>)> 
 /// Interprets the response of a gRPC authorization service: the header changes for an allowed request, or the reply
 /// to a denied one. Returns `None` if the service has failed.
 fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
-    if done.grpc_status() != Some(b"0") {
+    if done.grpc_status() != Some(0) {
         return None;
     }
     let response = CheckResponse::from_slice(body.get(PREFIX..)?).ok()?;

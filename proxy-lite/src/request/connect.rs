@@ -18,7 +18,7 @@ impl Forwarding<'_> {
     /// Gets a connection or HTTP/2 stream to an endpoint of the request's cluster. If none is ready, this waits until
     /// one is, a timeout of the request expires, or the client disconnects.
     pub(super) async fn connect(&mut self, want: Want) -> Result<PooledConn, Failure> {
-        let Self { client, request, state, pools, summary, caller, .. } = self;
+        let Self { client, request, state, pools, summary, caller, diversions, .. } = self;
 
         // A route with state can prefer or avoid endpoints. Otherwise any endpoint will do.
         let any_endpoint = Choice {
@@ -28,10 +28,12 @@ impl Forwarding<'_> {
                 port: None,
                 bound_source: caller.bound_source,
             }),
+            avoided: diversions.avoided.clone(),
             ..Choice::default()
         };
         if let Some(state) = state {
             state.choice.client = any_endpoint.client;
+            state.choice.avoided.clone_from(&diversions.avoided);
         }
         let choice = state.as_ref().map_or(&any_endpoint, |state| &state.choice);
 
@@ -68,7 +70,7 @@ impl Forwarding<'_> {
         // The response timeout starts when the request is complete. A body is only read once there is a connection,
         // so the wait counts against the timeout only for a request without one.
         if deadline_of_all_attempts.is_none() && !request.has_body() {
-            request.timeouts.response = timeouts.response.map(|limit| limit.saturating_sub(clock::now() - begun));
+            request.timeouts.spend(clock::now() - begun);
         }
 
         taken.map_err(|error| match error {
@@ -78,6 +80,10 @@ impl Forwarding<'_> {
                 let why = format!("{address}: {error}");
                 tracing::debug!(cluster = request.target.cluster.name, "no endpoint accepts a connection: {why}");
                 summary.upstream_failure = Some(why.into());
+                // The pool has tried several endpoints, but a failover target may be left.
+                if request.aggregate.is_some() && request.target.cluster.resilience.criteria.is_some() {
+                    diversions.redeliver(request, &address);
+                }
                 if error == ConnectError::TimedOut { Failure::ConnectTimedOut } else { Failure::ConnectFailed }
             }
         })

@@ -6,8 +6,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use weft_resilience::Outcome;
 
 use super::body_rate::BodyRate;
+use super::divert::Watch;
 use super::grpc_bridge;
 use super::replay::Replay;
 use super::route_state::Hooks;
@@ -36,6 +38,8 @@ const ENVOY_BUFFER: u64 = 1 << 20;
 /// The result of an HTTP request whose whole response was forwarded to the client.
 pub(crate) struct Done {
     pub(crate) status: u16,
+    /// See [`Response::marked`].
+    pub(crate) marked: Option<Outcome>,
     /// The head of the response, and its trailers as lines.
     pub(crate) head: Vec<u8>,
     pub(crate) trailers: Option<Vec<u8>>,
@@ -59,9 +63,16 @@ pub(crate) struct Done {
 
 impl Done {
     /// The status of a gRPC call, which is in the trailers, or in the head of a response without a body.
-    pub(super) fn grpc_status(&self) -> Option<&[u8]> {
-        [self.trailers.as_deref(), Some(&self.head)].into_iter().flatten().find_map(|lines| value(lines, "grpc-status"))
+    pub(super) fn grpc_status(&self) -> Option<u32> {
+        [self.trailers.as_deref(), Some(&self.head)].into_iter().flatten().find_map(grpc_status_in)
     }
+}
+
+/// The gRPC status in a head or in trailers. One that is no number counts as `UNKNOWN`.
+pub(super) fn grpc_status_in(lines: &[u8]) -> Option<u32> {
+    const UNKNOWN: u32 = 2;
+    let text = str::from_utf8(value(lines, "grpc-status")?).unwrap_or_default();
+    Some(text.parse().unwrap_or(UNKNOWN))
 }
 
 /// Why the client got no complete response to its request.
@@ -76,9 +87,13 @@ pub(crate) enum ExchangeError {
     TimedOut(Expired),
     /// Another attempt has a response, with which the request goes on.
     Overtaken,
-    /// The route sends the request again after this response, of which the client has received nothing.
+    /// The endpoint seems to hang, so the request also goes to another one.
+    Hangs,
+    /// The request is sent again after this response, of which the client has received nothing.
     Dropped {
+        /// The [equivalent status](weft_resilience::equivalent_status).
         status: u16,
+        marked: Option<Outcome>,
         /// Whether the connection to the endpoint can be reused.
         endpoint_stays: bool,
     },
@@ -110,6 +125,7 @@ impl ExchangeError {
             Self::Unprocessed
             | Self::InvalidResponse(_)
             | Self::Overtaken
+            | Self::Hangs
             | Self::Dropped { .. }
             | Self::ClientGone(_)
             | Self::Abandoned(_)
@@ -126,6 +142,8 @@ struct Request {
     sent: Option<Instant>,
     timeouts: Timeouts,
     deadline: Option<(Instant, Expired)>,
+    /// When the request looks whether its endpoint hangs.
+    review_at: Option<Instant>,
     /// The number of forwarded bytes of both bodies together.
     progress_bytes: u64,
     /// When a byte or a head was last forwarded. The idle timeout counts from here.
@@ -153,24 +171,45 @@ pub(super) fn source(conn: &Conn) -> Source {
 ///
 /// # Errors
 /// There is no complete response.
-pub(crate) async fn exchange(
+pub(super) async fn exchange(
     client: &mut Conn,
     endpoint: &mut Conn,
     (body, framing): (Body, Framing),
     info: RequestInfo,
     timeouts: Timeouts,
     mut hooks: Option<Hooks<'_>>,
+    mut watch: Option<Watch<'_>>,
 ) -> Result<Done, ExchangeError> {
     let mut request = Request::new(client, endpoint, Transfer::new(body, framing), &info, timeouts, hooks.as_mut());
+    request.review_at = watch.as_ref().and_then(Watch::review_at);
+
+    // Keep the body for another attempt, unless the route does so: the called sidecar may not deliver the request, and an
+    // HTTP/2 endpoint may refuse the stream.
+    if !request.transfer.body.is_done() && hooks.as_mut().and_then(Hooks::replay).is_none() {
+        if info.mark.is_some() && watch.as_ref().is_some_and(|watch| watch.request.has_alternatives) {
+            request.kept = Some(Box::new(Replay::for_redelivery()));
+        } else if endpoint.stream().is_some() {
+            request.kept = Some(Box::new(Replay::for_refusals()));
+        }
+    }
 
     // Wait for the head of the final response. Several interim responses may precede it (RFC 9110, 15.2).
     let mut interim_bytes = 0_usize;
     let (response, mut head) = loop {
         let mut head = buffer::take();
-        let response =
-            std::future::poll_fn(|cx| request.poll_response_head(cx, client, endpoint, &info, &mut hooks, &mut head));
+        let response = std::future::poll_fn(|cx| {
+            let polled = request.poll_response_head(cx, client, endpoint, &info, &mut hooks, &mut head);
+            if let Some(watch) = &mut watch {
+                watch.follow_upload(!request.transfer.body.is_done() && !endpoint.is_blocked());
+            }
+            polled
+        });
         let response = match response.await {
             Ok(response) => response,
+            Err(ExchangeError::Hangs) if !watch.as_mut().is_some_and(Watch::review) => {
+                request.review_at = watch.as_ref().and_then(Watch::review_at);
+                continue;
+            }
             // If the endpoint has refused the stream, `unanswered` tries to put the body back for another attempt.
             Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
         };
@@ -192,19 +231,30 @@ pub(crate) async fn exchange(
             client.flush().await.map_err(ExchangeError::ClientGone)?;
         }
     };
+
+    // After an error, another instance may get the request even without a retry policy.
+    let mut status = response.status;
+    let mut is_dropped = false;
+    let uploaded = if request.transfer.carried > 0 { request.sent } else { None };
+    if let Some(watch) = &mut watch {
+        status = watch.responded(&response, &head, uploaded);
+        let is_hedged = hooks.as_ref().is_some_and(|hooks| !hooks.state.waiting.is_empty());
+        is_dropped =
+            status >= 500 && request.put_back_if(client, hooks.as_mut(), || watch.diverts(&response, is_hedged));
+    }
+
     // The response has begun: stop the `100 Continue` timer, the copy for a refused stream, and the minimum upload
     // rate.
     request.continues_at = None;
     request.kept = None;
     request.rate = None;
+    request.review_at = None;
 
     // The route either applies its header changes to the response, or drops it in order to retry the request.
     let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
-    if let Some(hooks) = &mut hooks
-        && !hooks.accept(response.status, &mut head)
-    {
+    if is_dropped || hooks.as_mut().is_some_and(|hooks| !hooks.accept(&response, &mut head)) {
         let endpoint_stays = request.is_fully_sent() && response.keeps_alive && discard(endpoint, response.body);
-        return Err(ExchangeError::Dropped { status: response.status, endpoint_stays });
+        return Err(ExchangeError::Dropped { status, marked: response.marked, endpoint_stays });
     }
     request.timeouts.attempt = None;
 
@@ -230,6 +280,12 @@ pub(crate) async fn exchange(
             request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
         }
         let forwarded = transfer.poll(cx, endpoint, client, None);
+        // A gRPC call with a deadline has waited until now.
+        if (transfer.carried > 0 || matches!(forwarded, Poll::Ready(Ok(()))))
+            && let Some(watch) = watch.take()
+        {
+            watch.attempt.answered(uploaded);
+        }
         if matches!(forwarded, Poll::Ready(Ok(()))) {
             return Poll::Ready(Ok(()));
         }
@@ -267,6 +323,7 @@ pub(crate) async fn exchange(
     let has_bridged_call_failed = info.is_bridged && grpc_bridge::has_failed(transfer.trailers.as_deref());
     Ok(Done {
         status: response.status,
+        marked: response.marked,
         head,
         status_sent: if has_bridged_call_failed { 503 } else { response.status },
         waited: request.sent.map_or(Duration::ZERO, |sent| begun.saturating_duration_since(sent)),
@@ -305,8 +362,6 @@ impl Request {
             transfer.carried_max = limit;
         }
 
-        // An HTTP/2 endpoint may refuse the stream. Keep the body for another attempt, unless the route does so.
-        let keeps_body = has_body && is_http2 && hooks.and_then(Hooks::replay).is_none();
         // Gateways can demand a minimum upload rate. gRPC streams and callers from the mesh are exempt.
         let rate = if has_body && !info.may_pause { client.limits().and_then(BodyRate::new) } else { None };
 
@@ -314,7 +369,8 @@ impl Request {
             continues_at: (info.expects_continue && has_body).then(|| clock::now() + CONTINUE_AFTER),
             is_continued: false,
             rate: rate.map(Box::new),
-            kept: keeps_body.then(|| Box::new(Replay::for_refusals())),
+            kept: None,
+            review_at: None,
             transfer,
             received: None,
             sent: None,
@@ -380,18 +436,37 @@ impl Request {
     fn unanswered(&mut self, error: ExchangeError, client: &mut Conn, hooks: Option<&mut Hooks<'_>>) -> ExchangeError {
         match (error, self.sent) {
             (ExchangeError::NoResponse(error), _) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                match hooks.and_then(Hooks::replay).or(self.kept.as_deref_mut()) {
-                    Some(replay) if replay.has_all_so_far() => replay.restore(client),
-                    None if self.transfer.carried == 0 => {}
-                    Some(_) | None => return ExchangeError::NoResponse(error),
+                if self.put_back_if(client, hooks, || true) {
+                    ExchangeError::Unprocessed
+                } else {
+                    ExchangeError::NoResponse(error)
                 }
-                ExchangeError::Unprocessed
             }
             (ExchangeError::ClientGone(_), Some(sent)) => {
                 ExchangeError::Abandoned(clock::now().saturating_duration_since(sent))
             }
             (error, _) => error,
         }
+    }
+
+    /// Returns the body to the client's input for another attempt, if nothing of it is lost and `is_wanted` agrees.
+    #[cold]
+    fn put_back_if(
+        &mut self,
+        client: &mut Conn,
+        hooks: Option<&mut Hooks<'_>>,
+        is_wanted: impl FnOnce() -> bool,
+    ) -> bool {
+        let replay = hooks.and_then(Hooks::replay).or(self.kept.as_deref_mut());
+        let is_complete = replay.as_ref().map_or(self.transfer.carried == 0, |replay| replay.has_all_so_far());
+        if !is_complete || !is_wanted() {
+            return false;
+        }
+
+        if let Some(replay) = replay {
+            replay.restore(client);
+        }
+        true
     }
 
     /// Sends `100 Continue` to a client that has waited long enough for that of the endpoint.
@@ -469,7 +544,14 @@ impl Request {
         // Prefer the timer of a connection to that of an HTTP/2 stream: a connection reuses it for the next request.
         let next_timeout = self.next_timeout(client, is_blocked, hedges);
         let timer_owner = if client.stream().is_some() { endpoint } else { &mut *client };
-        if let Some((until, expired)) = next_timeout
+        if let Some(review_at) = self.review_at
+            && self.sent.is_some()
+            && next_timeout.is_none_or(|(until, _)| review_at < until)
+        {
+            if timer_owner.answer_deadline.poll(cx, review_at).is_ready() {
+                return Err(ExchangeError::Hangs);
+            }
+        } else if let Some((until, expired)) = next_timeout
             && timer_owner.answer_deadline.poll(cx, until).is_ready()
         {
             return Err(ExchangeError::TimedOut(expired));

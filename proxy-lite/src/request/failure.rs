@@ -2,6 +2,9 @@
 //! request again, the local reply, the access log's flag, and the cluster's statistic. Redirects, direct responses and
 //! injected faults are no failures: their route defines the reply.
 
+use weft_resilience::Outcome;
+use weft_resilience::wire::{SHED_DETAILS, SHED_HEADER, SHED_TEXT, UNDELIVERED_HEADER};
+
 use super::reply::LocalReply;
 use crate::access_log::Flags;
 use crate::http1::ParseError;
@@ -34,6 +37,8 @@ pub(super) enum Failure {
     /// An authorization service has not decided. Its filter sets this status.
     AuthorizerFailed(u16),
     SharedRateLimit,
+    /// The application is overloaded, and the caller would give up before its response.
+    Shed,
     NoHealthyEndpoint,
     /// A circuit breaker allows no more requests.
     Overflow,
@@ -158,6 +163,7 @@ impl Failure {
             },
 
             // Connecting to an endpoint.
+            Self::Shed => new(Proxy, 503, SHED_TEXT).logged(Flags::UPSTREAM_OVERFLOW, SHED_DETAILS),
             Self::NoHealthyEndpoint => {
                 new(Proxy, 503, "no healthy upstream").logged(Flags::NO_HEALTHY_UPSTREAM, "no_healthy_upstream")
             }
@@ -225,15 +231,39 @@ impl Failure {
         self.effects().retry
     }
 
-    /// Counts the failure of an exchange for the cluster, and for outlier detection. The connection pools count the
+    /// Counts the failure of an exchange for the cluster, and for its endpoint. The connection pools count the
     /// failures to connect.
     pub(super) fn count(&self, stats: &ClusterStats, pooled: &PooledConn) {
         let Effects { origin, event, .. } = self.effects();
         if let Some(event) = event {
             stats.happened(event);
         }
-        if origin == Origin::Endpoint {
-            pooled.report(false);
+
+        if origin != Origin::Endpoint {
+            return;
+        }
+        pooled.attempt().end(if matches!(self, Self::EndpointTimedOut(_)) {
+            Outcome::Abandoned
+        } else if self.is_undelivered() {
+            Outcome::Undelivered
+        } else {
+            Outcome::Failed
+        });
+    }
+
+    /// Whether the request has certainly not reached the endpoint's application.
+    pub(super) const fn is_undelivered(&self) -> bool {
+        matches!(self, Self::ConnectFailed | Self::ConnectTimedOut | Self::Refused)
+    }
+
+    /// The header with which a called sidecar tells its caller about this failure.
+    pub(super) const fn mark(&self) -> Option<&'static str> {
+        if self.is_undelivered() {
+            Some(UNDELIVERED_HEADER)
+        } else if matches!(self, Self::Shed) {
+            Some(SHED_HEADER)
+        } else {
+            None
         }
     }
 }

@@ -5,8 +5,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use weft_resilience::{Outcome, equivalent_status};
 
 use super::admit::Caller;
+use super::divert::{Diversions, Watch};
 use super::exchange::{ExchangeError, exchange};
 use super::failure::Failure;
 use super::record::{Record, RequestSummary, Upstream, protocol};
@@ -16,8 +18,10 @@ use super::route_state::{Hooks, RouteState};
 use super::serve::After;
 use crate::access_log::{Entry, Flags};
 use crate::conn::{Conn, HalfClose, tunnel};
+use crate::gate::Admitted;
 use crate::http1::body::{Body, Framing};
 use crate::http1::head::{Head, set};
+use crate::http1::request::line;
 use crate::http1::response::RequestInfo;
 use crate::listener::ListenerHandle;
 use crate::routes::{Expired, Timeouts};
@@ -38,7 +42,14 @@ pub(super) struct ForwardRequest {
     pub(super) body: (Body, Framing),
     pub(super) info: RequestInfo,
     pub(super) is_grpc: bool,
+    /// Whether the request is sent again if an idle connection turns out to be closed.
     pub(super) may_repeat: bool,
+    /// Whether it goes to another instance if the first one fails or hangs, although the route has no retry policy.
+    pub(super) is_repeatable: bool,
+    /// Whether the route leads to more than one endpoint.
+    pub(super) has_alternatives: bool,
+    /// The aggregate cluster of the route, which selects a member for each attempt; `None`: the cluster is a plain one.
+    pub(super) aggregate: Option<Arc<Target>>,
     /// The host of the request becomes the host name of its endpoint, if that has one.
     pub(super) takes_endpoint_host: bool,
     pub(super) target: Arc<Target>,
@@ -52,6 +63,23 @@ impl ForwardRequest {
     pub(super) fn has_body(&self) -> bool {
         let (body, _) = &self.body;
         !body.is_done()
+    }
+
+    /// The cluster of the route.
+    pub(super) fn cluster(&self) -> &Arc<Target> {
+        self.aggregate.as_ref().unwrap_or(&self.target)
+    }
+
+    pub(super) const fn expects_grpc_status(&self) -> bool {
+        self.is_grpc || self.info.grpc_web.is_some()
+    }
+
+    /// Whether a gRPC call whose response has begun ends at its caller's deadline. The caller may cancel just before it.
+    fn has_missed_deadline(&self, error: &ExchangeError, begun: Instant) -> bool {
+        let Some((deadline, Expired::Caller)) = self.info.deadline else { return false };
+        let is_ended_by_caller =
+            matches!(error, ExchangeError::ClientGone(_) | ExchangeError::Truncated { cause: Ok(Expired::Caller), .. });
+        is_ended_by_caller && clock::now() + (clock::now() - begun) / 10 >= deadline
     }
 
     /// The data of the request for command operators in response headers.
@@ -78,16 +106,18 @@ pub(super) async fn forward(
     let _memory = client.client().map(|client| client.charge(request.head.capacity()));
 
     let mut summary = RequestSummary::default();
-    let mut state = request.state.take();
+    let state = request.state.take();
     let mut forwarding = Forwarding {
         client,
         request: &mut request,
-        state: state.as_deref_mut(),
+        state,
         caller,
         current,
         pools,
         summary: &mut summary,
         unprocessed: 0,
+        diversions: Diversions::default(),
+        admitted: None,
     };
     let after = match forwarding.run().await {
         Ok(after) => after,
@@ -95,7 +125,10 @@ pub(super) async fn forward(
             let is_framed = matches!(failure, Failure::Truncated { is_framed: true, .. });
             match forwarding.fail(failure) {
                 // An unread body would be taken for the next request, so it ends the connection.
-                Some(reply) => reply.send(client, request.info.keeps_alive && !request.has_body()).await,
+                Some(reply) => {
+                    let stays = forwarding.request.info.keeps_alive && !forwarding.request.has_body();
+                    reply.send(forwarding.client, stays).await
+                }
                 // The framing shows the client that the response is incomplete. Without it, only a reset does.
                 None if is_framed => After::Ends,
                 None => After::Breaks,
@@ -103,7 +136,8 @@ pub(super) async fn forward(
         }
     };
 
-    summary.flags = summary.flags | state.map_or(Flags::NONE, |state| state.flags());
+    let of_retries = forwarding.state.map_or(Flags::NONE, |state| state.flags());
+    summary.flags = summary.flags | of_retries;
     let ForwardRequest { record, head, .. } = *request;
     record.end(client, caller, &summary);
 
@@ -118,13 +152,16 @@ pub(super) async fn forward(
 pub(super) struct Forwarding<'a> {
     pub(super) client: &'a mut Conn,
     pub(super) request: &'a mut ForwardRequest,
-    pub(super) state: Option<&'a mut RouteState>,
+    pub(super) state: Option<Box<RouteState>>,
     pub(super) caller: &'a Caller,
     current: &'a ListenerHandle,
     pub(super) pools: &'a Rc<Pools>,
     pub(super) summary: &'a mut RequestSummary,
     /// The number of attempts that an endpoint has not processed.
     unprocessed: u32,
+    pub(super) diversions: Diversions,
+    /// The result of the phase `hold`, until the response begins.
+    pub(super) admitted: Option<Box<Admitted>>,
 }
 
 impl Forwarding<'_> {
@@ -136,6 +173,12 @@ impl Forwarding<'_> {
             self.limit().await?;
             // Waits for an injected delay, and sets up the mirrored requests.
             self.prepare().await?;
+        }
+
+        if let Some(gate) = self.request.target.gate()
+            && !gate.is_bypassed()
+        {
+            Box::pin(self.hold(Arc::clone(gate))).await?;
         }
 
         let first = if self.request.info.websocket.is_some() { Want::Upgrade } else { Want::Any };
@@ -153,6 +196,8 @@ impl Forwarding<'_> {
             };
             want = if retry == Retry::OnNewConnection && first == Want::Any { Want::Fresh } else { first };
             if retry == Retry::AfterPause {
+                // An instance that was down may be back after the pause.
+                self.diversions.avoided.clear();
                 self.pause().await?;
             }
         }
@@ -160,8 +205,22 @@ impl Forwarding<'_> {
 
     /// Records a failure as the result of the request, and returns its reply with the header changes of the route.
     fn fail(&mut self, failure: Failure) -> Option<Box<LocalReply>> {
-        let Self { request, state, caller, summary, .. } = self;
+        if self.summary.attempts > 1 {
+            self.charge_retries();
+        }
+        let Self { client, request, state, caller, summary, admitted, diversions, .. } = self;
+        let target = &request.target;
+        match (admitted.take(), target.gate()) {
+            (Some(admitted), _) if failure.is_undelivered() || matches!(failure, Failure::Reset) => admitted.excuse(),
+            (None, Some(gate)) => gate.note_bypassed(request.record.elapsed()),
+            (Some(_) | None, _) => {}
+        }
+
         if !failure.has_reply() {
+            let has_waited = client.interrupted.is_none() && summary.attempts > 0;
+            if has_waited && target.balance.is_long_wait(request.record.elapsed()) {
+                target.stats.happened(UpstreamEvent::Abandoned);
+            }
             summary.flags = failure.flags();
             return None;
         }
@@ -171,8 +230,14 @@ impl Forwarding<'_> {
         let sent = Head(&request.head);
         let entry = request.entry(caller, summary.upstream.as_deref());
         let entry = Entry { request: Some(&sent), ..entry };
-        if let Some(state) = state {
-            reply.headers.extend(state.changes.reply_headers(&entry));
+        if let Some(changes) = state.as_ref().and_then(|state| state.changes.as_ref()) {
+            reply.headers.extend(changes.reply_headers(&entry));
+        }
+        if target.cluster.resilience.is_inbound
+            && !diversions.may_be_delivered
+            && let Some(header) = failure.mark()
+        {
+            line(&mut reply.headers, header, target.cluster.resilience.mark.as_bytes());
         }
 
         request.target.stats.answered(reply.status);
@@ -182,13 +247,18 @@ impl Forwarding<'_> {
 
     /// Selects the member of an aggregate cluster for the next attempt: the former one may have no healthy endpoint left.
     fn select_member(&mut self) {
-        let Some(aggregate) = self.state.as_ref().and_then(|state| state.aggregate.as_ref()) else { return };
-        let member = aggregate.member();
+        let member = match (self.diversions.next.take(), &self.request.aggregate) {
+            (Some(diverted), _) => diverted,
+            (None, Some(aggregate)) if self.state.is_some() && self.diversions.avoided.is_empty() => {
+                Arc::clone(aggregate.member())
+            }
+            (None, _) => return,
+        };
         let former = &self.request.target;
         // The request was prepared for the protocol of the former member.
-        if !Arc::ptr_eq(member, former) && member.speaks() == former.speaks() {
-            self.request.record.set_target(member);
-            self.request.target = Arc::clone(member);
+        if !Arc::ptr_eq(&member, former) && member.speaks() == former.speaks() {
+            self.request.record.set_target(&member);
+            self.request.target = member;
         }
     }
 
@@ -206,7 +276,7 @@ impl Forwarding<'_> {
         };
 
         // At a gateway, a socket that serves a single HTTP/2 stream of the client counts against the client's limits.
-        let Self { client, request, state, caller, summary, pools, .. } = self;
+        let Self { client, request, state, caller, summary, pools, diversions, admitted, .. } = self;
         let Ok(_socket) = client.admit_endpoint(&pooled.conn) else {
             if !is_sent {
                 pooled.give_back();
@@ -220,6 +290,8 @@ impl Forwarding<'_> {
             set(&mut request.head, "host", host.as_bytes());
             request.record.update_request(&request.head);
         }
+        // Behind a TCP listener, the application itself writes all headers.
+        request.info.mark = if request.target.is_detected { None } else { request.target.cluster.expected_mark() };
         let request: &ForwardRequest = request;
         if !pooled.conn.accepts_head(&request.head) {
             return Err(Unanswered::Failed(Failure::HeadTooLarge));
@@ -245,7 +317,9 @@ impl Forwarding<'_> {
             pooled.conn.answer_deadline = pools.deadlines.take();
         }
         let begun = clock::now();
-        let exchanged = exchange(client, &mut pooled.conn, body, request.info, timeouts, hooks).await;
+        let watch =
+            Watch { attempt: &pooled.in_flight.attempt, request, diversions, admitted, begun, is_uploading: false };
+        let exchanged = exchange(client, &mut pooled.conn, body, request.info, timeouts, hooks, Some(watch)).await;
         if is_between_streams {
             pools.deadlines.put_back(std::mem::take(&mut pooled.conn.answer_deadline));
         }
@@ -258,27 +332,38 @@ impl Forwarding<'_> {
             Ok(done) => done,
             Err(error) => {
                 // As in Envoy, a response counts by its status once the client has its head.
-                if let Some((status, _)) = client.interrupted {
+                if let Some((status, bytes)) = client.interrupted {
                     stats.answered(status);
-                    if matches!(error, ExchangeError::ClientGone(_)) {
-                        pooled.report_status(status);
+                    if bytes == 0 && request.has_missed_deadline(&error, begun) {
+                        stats.happened(UpstreamEvent::GrpcFailure);
+                        pooled.attempt().count(Outcome::Failed);
+                    } else if matches!(error, ExchangeError::ClientGone(_)) {
+                        pooled.attempt().end_with_status(status);
                     }
                 }
                 let may_be_stale = !is_sent && want == Want::Any;
-                return Err(self.unanswered(error, pooled, begun, may_be_stale));
+                let unanswered = self.unanswered(error, pooled, begun, may_be_stale);
+                // The timeout of the route includes all attempts. A kept body has the deadline for that, and the time of an
+                // upload does not count.
+                if !self.request.has_body() && self.state.as_ref().is_none_or(|state| state.replay.is_none()) {
+                    self.request.timeouts.spend(clock::now() - begun);
+                }
+                return Err(unanswered);
             }
         };
 
-        let status = done.status;
         let endpoint_stays = done.endpoint_stays;
-        stats.answered(status);
-        stats.took(status, clock::now() - begun);
-        let is_grpc = request.is_grpc || request.info.grpc_web.is_some();
-        if is_grpc && done.grpc_status().is_some_and(|status| status != b"0") {
+        stats.answered(done.status);
+        stats.took(done.status, clock::now() - begun);
+        let grpc_status = if request.expects_grpc_status() { done.grpc_status() } else { None };
+        if grpc_status.is_some_and(|status| status != 0) {
             stats.happened(UpstreamEvent::GrpcFailure);
         }
+
+        let status = equivalent_status(done.status, grpc_status);
+        end_attempt(&pooled, status, done.marked);
         // Record the latency for load balancing.
-        if status < 500 {
+        if status < 500 && !is_sent {
             pooled.answered_after(done.waited);
         }
 
@@ -289,9 +374,10 @@ impl Forwarding<'_> {
             return Ok(Box::pin(self.upgraded(pooled)).await);
         }
 
-        pooled.report_status(status);
         if summary.attempts > 1 && status < 500 {
             stats.happened(UpstreamEvent::RetrySuccess);
+        } else if summary.attempts > 1 {
+            self.charge_retries();
         }
         if endpoint_stays {
             pooled.give_back();
@@ -324,15 +410,15 @@ impl Forwarding<'_> {
         begun: Instant,
         may_be_stale: bool,
     ) -> Unanswered {
-        let Self { client, request, state, .. } = self;
+        let Self { client, request, state, diversions, .. } = self;
         let stats = &request.target.stats;
         let cluster = &request.target.cluster.name;
 
         let failure = match error {
-            // The route has already decided to retry.
-            ExchangeError::Dropped { status, endpoint_stays } => {
+            // It is already decided that the request is sent again.
+            ExchangeError::Dropped { status, marked, endpoint_stays } => {
                 stats.dropped();
-                pooled.report_status(status);
+                end_attempt(&pooled, status, marked);
                 if endpoint_stays {
                     pooled.give_back();
                 }
@@ -340,6 +426,13 @@ impl Forwarding<'_> {
             }
 
             // Hedging: this attempt stays open beside another one.
+            ExchangeError::Hangs => {
+                let state = state.get_or_insert_default();
+                state.attempt_timeout =
+                    request.timeouts.attempt.map(|limit| limit.saturating_sub(clock::now() - begun));
+                state.waiting.push(pooled);
+                return Unanswered::Hedged;
+            }
             ExchangeError::Overtaken => {
                 if let Some(state) = state {
                     state.waiting.push(pooled);
@@ -355,7 +448,9 @@ impl Forwarding<'_> {
             }
 
             ExchangeError::TimedOut(expired) => {
-                if expired != Expired::Upload {
+                if expired == Expired::Upload {
+                    pooled.attempt().excuse();
+                } else {
                     pooled.abandoned_after(clock::now() - begun);
                 }
                 // A slow upload and a deadline that the client has chosen are not the endpoint's fault.
@@ -377,6 +472,7 @@ impl Forwarding<'_> {
             ExchangeError::Unprocessed => Failure::Refused,
             // The endpoint may have closed the idle connection before the request came.
             ExchangeError::NoResponse(_) if may_be_stale && pooled.is_used && request.may_repeat => {
+                diversions.may_be_delivered = true;
                 return Unanswered::Stale;
             }
 
@@ -403,11 +499,24 @@ impl Forwarding<'_> {
             }
             ExchangeError::ClientGone(error) => {
                 tracing::debug!(cluster, %error, "a client is gone, or has sent an invalid body");
+                pooled.attempt().excuse();
                 Failure::ClientGone
             }
         };
 
         failure.count(stats, &pooled);
+        if matches!(failure, Failure::Reset) {
+            diversions.repeat(request, pooled.address());
+        }
         Unanswered::Failed(failure)
+    }
+}
+
+/// Records the outcome of an attempt with a response: the one that the called sidecar has marked, or that of the status.
+#[inline]
+fn end_attempt(pooled: &PooledConn, status: u16, marked: Option<Outcome>) {
+    match marked {
+        Some(outcome) => pooled.attempt().end(outcome),
+        None => pooled.attempt().end_with_status(status),
     }
 }

@@ -4,6 +4,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use tokio::time::timeout_at;
+use weft_resilience::{Outcome, equivalent_status};
 
 use super::exchange::{Done, ExchangeError, exchange};
 use crate::clock;
@@ -57,28 +58,32 @@ impl LocalRequest {
             is_bridged: false,
             grpc_web: None,
             is_inbound: false,
+            mark: None,
             may_pause: true,
             deadline: None,
         };
         let begun = clock::now();
-        let exchanged = exchange(&mut client, &mut pooled.conn, self.body, info, timeouts, None).await;
+        let exchanged = exchange(&mut client, &mut pooled.conn, self.body, info, timeouts, None, None).await;
 
         stats.received(std::mem::take(&mut pooled.conn.received));
         stats.sent(std::mem::take(&mut pooled.conn.sent));
         let is_endpoint_healthy = match &exchanged {
-            Ok(done) => done.status < 500,
+            Ok(done) => equivalent_status(done.status, done.grpc_status()) < 500,
             // An `Ok` cause is a timeout after the response began. A mirrored stream may outlast its time limit without
             // any fault of the endpoint.
             Err(ExchangeError::Truncated { cause, .. }) => cause.is_ok(),
             Err(_) => false,
         };
-        pooled.report(is_endpoint_healthy);
+        if is_endpoint_healthy {
+            pooled.attempt().answered(None);
+        }
+        pooled.attempt().end(if is_endpoint_healthy { Outcome::Good } else { Outcome::Failed });
         if exchanged.as_ref().is_err_and(|error| !matches!(error, ExchangeError::Truncated { .. })) {
             stats.answered(503);
         }
 
         let done = exchanged.ok()?;
-        if done.grpc_status().is_some_and(|status| status != b"0") {
+        if done.grpc_status().is_some_and(|status| status != 0) {
             stats.happened(UpstreamEvent::GrpcFailure);
         }
         stats.answered(done.status);

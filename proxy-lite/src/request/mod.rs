@@ -1,5 +1,5 @@
 //! The way of an HTTP request through the proxy, for HTTP/1.1 and HTTP/2 alike. Each phase has the file of its name:
-//! `read`, `admit`, `route`, `authorize`, `limit`, `prepare`, `connect`, `exchange`, `retry`, `reply` and `record`.
+//! `read`, `admit`, `route`, `authorize`, `limit`, `prepare`, `hold`, `connect`, `exchange`, `retry`, `reply` and `record`.
 //! `serve` and `forward` call them in this order, and `failure` has the ways in which a request fails. The diagram is in
 //! `docs/ARCHITECTURE.md`.
 
@@ -7,10 +7,12 @@ mod admit;
 mod authorize;
 mod body_rate;
 mod connect;
+mod divert;
 mod exchange;
 mod failure;
 mod forward;
 mod grpc_bridge;
+mod hold;
 pub(crate) mod limit;
 mod local_request;
 mod mirror;

@@ -184,6 +184,10 @@ impl Record {
         }
     }
 
+    pub(super) fn elapsed(&self) -> Duration {
+        clock::now() - self.begun
+    }
+
     pub(super) const fn is_logged(&self) -> bool {
         self.logged.is_some()
     }
@@ -207,7 +211,7 @@ impl Record {
 
     /// Finishes the request: updates the listener's statistics, ends the trace span, and writes the access log entry.
     pub(super) fn end(mut self, client: &mut Conn, caller: &Caller, summary: &RequestSummary) {
-        let duration = clock::now() - self.begun;
+        let duration = self.elapsed();
         if let Some(status) = summary.status.or(client.interrupted.map(|(status, _)| status)) {
             self.live.stats.answered(status, duration);
         }

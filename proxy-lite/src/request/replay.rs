@@ -20,6 +20,8 @@ thread_local! {
     static KEPT: Cell<usize> = const { Cell::new(0) };
     /// Copies have their own limit, so that a slow mirror does not prevent retries.
     static COPIED: Cell<usize> = const { Cell::new(0) };
+    /// So do the bodies that are only kept in case that they are not delivered.
+    static REDELIVERABLE: Cell<usize> = const { Cell::new(0) };
 }
 
 /// Memory that is reserved for a kept body or a copy, until this value is dropped.
@@ -32,6 +34,10 @@ pub(super) struct Reserved {
 impl Reserved {
     pub(super) const fn for_copy() -> Self {
         Self { bytes: 0, counter: &COPIED }
+    }
+
+    fn release(&mut self) {
+        *self = Self { bytes: 0, counter: self.counter };
     }
 
     /// Reserves more bytes; `false`: the thread keeps too much already.
@@ -82,6 +88,10 @@ impl Replay {
         Self { is_for_refusals: true, ..Self::default() }
     }
 
+    pub(super) fn for_redelivery() -> Self {
+        Self { reserved: Reserved { bytes: 0, counter: &REDELIVERABLE }, ..Self::default() }
+    }
+
     /// Keeps the next bytes of the body. `is_done`: they are the last ones.
     pub(super) fn keep(&mut self, bytes: &[u8], is_done: bool) {
         self.unread = self.unread.saturating_sub(bytes.len());
@@ -115,7 +125,7 @@ impl Replay {
     /// Frees the kept body: the request is not sent again.
     pub(super) fn lose(&mut self) {
         self.bytes = Vec::new();
-        self.reserved = Reserved::default();
+        self.reserved.release();
         self.copied = None;
         self.is_lost = true;
     }
@@ -144,7 +154,7 @@ impl Replay {
     pub(super) fn restore(&mut self, client: &mut Conn) {
         self.unread += self.bytes.len();
         client.input.splice(0..0, std::mem::take(&mut self.bytes));
-        self.reserved = Reserved::default();
+        self.reserved.release();
     }
 }
 

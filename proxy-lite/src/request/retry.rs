@@ -18,7 +18,7 @@ pub(super) enum Unanswered {
     Failed(Failure),
     /// The endpoint had closed the idle connection before the request came, or has not processed the request.
     Stale,
-    /// The response was dropped, because the route retries the request after it.
+    /// The response was dropped, because the request is sent again.
     Dropped,
     /// The request was also sent to another endpoint, or goes on with an earlier attempt.
     Hedged,
@@ -36,8 +36,14 @@ pub(super) enum Retry {
 impl Forwarding<'_> {
     /// Decides how the request continues after an attempt without a response. An error ends the request.
     pub(super) fn retry(&mut self, unanswered: Unanswered) -> Result<Retry, Failure> {
-        let Self { client, request, state, .. } = self;
+        let Self { client, request, state, diversions, .. } = self;
+        let has_policy = state.as_ref().is_some_and(|state| state.retries.is_some());
         match unanswered {
+            Unanswered::Dropped | Unanswered::Failed(_) if diversions.next.is_some() => Ok(Retry::AtOnce),
+            // Without a policy, a timeout also ends an earlier attempt that is still waiting.
+            Unanswered::Failed(failure @ (Failure::EndpointTimedOut(_) | Failure::TimedOut(_))) if !has_policy => {
+                Err(failure)
+            }
             // The client is gone, or already has a part of the response.
             Unanswered::Failed(failure) if !failure.has_reply() => Err(failure),
             // The idle connection was closed, or the request was not processed. This needs no retry policy.
@@ -66,6 +72,14 @@ impl Forwarding<'_> {
                 Err(failure)
             }
         }
+    }
+
+    /// Charges the retries of a request that has failed to the budget of its cluster.
+    #[cold]
+    pub(super) fn charge_retries(&self) {
+        let retries = self.state.as_ref().and_then(|state| state.retries.as_ref());
+        let of_policy = retries.map_or(0, |retries| retries.policy.count - retries.left);
+        self.request.target.stats.charge_retries(of_policy + u32::from(self.diversions.repetition.is_some()));
     }
 
     pub(super) async fn pause(&mut self) -> Result<(), Failure> {
@@ -116,6 +130,10 @@ impl Retries {
     fn take(&mut self, target: &Target) -> bool {
         if self.left == 0 {
             self.flags = Flags::UPSTREAM_RETRY_LIMIT_EXCEEDED;
+            return false;
+        }
+        if target.cluster.resilience.budgets_retries && !target.stats.has_retry_budget() {
+            self.flags = Flags::UPSTREAM_OVERFLOW;
             return false;
         }
         let Some(active) = target.stats.begin_retry(&target.cluster.limits) else {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use weft_names::detection::Detected;
+use weft_resilience::health::Criteria;
 
 use super::admit::Caller;
 use super::authorize::{Check, Guard};
@@ -168,7 +169,7 @@ impl Incoming<'_> {
             let retries = forward.retries.as_ref().filter(|policy| policy.applies(self.sent)).map(Retries::new);
             let mirrors = if upgrades { Vec::new() } else { self.mirrored_requests(forward, &head, framing, random) };
             Box::new(RouteState {
-                changes,
+                changes: Some(changes),
                 delay: self.delay,
                 body_limit: route.body_limit,
                 checks,
@@ -176,7 +177,6 @@ impl Incoming<'_> {
                 authorized: Vec::new(),
                 cookies: hash.cookies,
                 choice: Choice { hash: hash.hash, ..Choice::default() },
-                aggregate: (!Arc::ptr_eq(configured, target)).then(|| Arc::clone(configured)),
                 attempt_timeout: timeouts.attempt,
                 replay: (retries.is_some() || !mirrors.is_empty()).then(Replay::default),
                 retries,
@@ -185,6 +185,15 @@ impl Incoming<'_> {
                 resumed: None,
             })
         });
+
+        let aggregate = (!Arc::ptr_eq(configured, target)).then(|| Arc::clone(configured));
+        let has_alternatives = target.endpoints.list.len() > 1 || aggregate.is_some();
+        let is_repeatable = has_alternatives
+            && target.cluster.resilience.criteria == Some(Criteria::All)
+            && forward.retries.is_none()
+            && (is_head || request.method == "GET")
+            && request.body.is_done()
+            && !upgrades;
 
         let websocket = upgrades.then(|| Handshake::begin(&mut head));
         let Request { is_old, keeps_alive, .. } = *request;
@@ -206,10 +215,14 @@ impl Incoming<'_> {
                 may_pause: self.caller.peer.is_some() || (is_grpc && target.speaks() == Protocol::Http2),
                 // Strips the response header that names a denying RBAC rule.
                 is_inbound: self.caller.peer.is_some() || self.http.routes.hides_rules,
+                mark: None,
                 deadline,
             },
             is_grpc,
             may_repeat: request.may_repeat(),
+            is_repeatable,
+            has_alternatives,
+            aggregate,
             takes_endpoint_host: forward.takes_endpoint_host,
             target: Arc::clone(target),
             // A deadline replaces the response timeout. That of a WebSocket ends with the response that accepts it.

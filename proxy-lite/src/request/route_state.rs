@@ -5,9 +5,11 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep_until};
+use weft_resilience::Outcome;
 
 use super::admit::Caller;
 use super::authorize::Check;
+use super::exchange::grpc_status_in;
 use super::failure::Failure;
 use super::forward::ForwardRequest;
 use super::mirror::MirroredRequest;
@@ -22,11 +24,14 @@ use crate::clock;
 use crate::conn::Conn;
 use crate::filter::SharedLimit;
 use crate::http1::head::{Head, add, value};
+use crate::http1::response::Response;
 use crate::routes::{Expired, RetryReason, Timeouts};
 use crate::upstream::{Choice, PooledConn, Target};
 
+#[derive(Default)]
 pub(super) struct RouteState {
-    pub(super) changes: RouteChanges,
+    /// `None`: the route is a plain one, and the request only has this state because it waits for two instances.
+    pub(super) changes: Option<RouteChanges>,
     /// How long an injected fault delays the request.
     pub(super) delay: Duration,
     /// The maximum size of the request's body in bytes.
@@ -40,8 +45,6 @@ pub(super) struct RouteState {
     /// The values of `set-cookie` in the response.
     pub(super) cookies: Vec<String>,
     pub(super) choice: Choice,
-    /// The aggregate cluster of the route, which selects a member for each attempt; `None`: the cluster is a plain one.
-    pub(super) aggregate: Option<Arc<Target>>,
     /// How long each attempt may take until the response begins, also if the request is not sent again.
     pub(super) attempt_timeout: Option<Duration>,
     /// `None`: the request is not sent again.
@@ -169,18 +172,20 @@ impl Hooks<'_> {
 
     /// Decides about the response of the endpoint. `true`: the client gets it, and `head` has the header changes of the
     /// route; `false`: it is dropped, and the request is sent again.
-    pub(super) fn accept(&mut self, status: u16, head: &mut Vec<u8>) -> bool {
-        let number = |value: &[u8]| std::str::from_utf8(value).ok()?.parse().ok();
+    pub(super) fn accept(&mut self, response: &Response, head: &mut Vec<u8>) -> bool {
+        let status = response.status;
         let failure = RetryReason::Response {
             status,
-            grpc: value(head, "grpc-status").and_then(number),
+            grpc: grpc_status_in(head),
             is_rate_limited: value(head, "x-envoy-ratelimited").is_some(),
         };
 
         // While another attempt waits for its response, no new one is needed.
         let is_covered = |retries: &Retries| retries.policy.covers(failure);
         let others_wait = !self.state.waiting.is_empty() && self.state.retries.as_ref().is_some_and(is_covered);
-        if others_wait || self.state.retries(failure, &self.request.target) {
+        // A retry of a shed request would add to the overload, and come too late.
+        let is_shed = response.marked == Some(Outcome::Shed);
+        if others_wait || (!is_shed && self.state.retries(failure, &self.request.target)) {
             return false;
         }
 
@@ -198,7 +203,9 @@ impl Hooks<'_> {
         }
         let sent = Head(&self.request.head);
         let entry = self.request.entry(self.caller, self.upstream);
-        self.state.changes.change_response(head, &Entry { status: Some(status), request: Some(&sent), ..entry });
+        if let Some(changes) = &self.state.changes {
+            changes.change_response(head, &Entry { status: Some(status), request: Some(&sent), ..entry });
+        }
         true
     }
 }

@@ -96,6 +96,8 @@ impl Routes {
         // `RULE_HEADER` names the RBAC rule that denied a request. Its removal becomes a flag, because a header change
         // would take every route off the fast path.
         let hides_rules = table.response_headers_to_remove.extract_if(.., |name| name == RULE_HEADER).count() > 0;
+        // This proxy removes the marks of sidecars from all responses.
+        table.response_headers_to_remove.retain(|name| !weft_resilience::wire::MARK_HEADERS.contains(&name.as_str()));
 
         let (kept, mut names) = former.unwrap_or(&Self::default()).unchanged(&table, &hosts);
         let mut routes = Self { hides_rules, ..Self::default() };

@@ -56,6 +56,11 @@ impl Timeouts {
         })
     }
 
+    /// Shortens the timeout of the whole response by a time that has passed outside the current attempt.
+    pub(crate) fn spend(&mut self, elapsed: Duration) {
+        self.response = self.response.map(|limit| limit.saturating_sub(elapsed));
+    }
+
     /// The timeouts of a copy for a mirror. The copy always ends: no client is there to end a stream.
     pub(crate) fn of_copy(self) -> Self {
         let response = self.response.unwrap_or(TIMEOUT);

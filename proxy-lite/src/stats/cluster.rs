@@ -2,15 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
 use weft_names::detection::{CLOSED, Detected, UNANSWERED};
+use weft_resilience::RetryBudget;
+use weft_resilience::report::SickInstance;
+use weft_resilience::wire::{ABANDONED_STAT, SHED_STAT, UNDELIVERED_STAT};
 
 use super::count::{Active, Responses, add, read};
 use super::metrics::{Scope, Value};
 use super::otlp::Totals;
 use crate::address::NetAddr;
+use crate::clock;
 use crate::config::{Endpoint, Limits};
 
 /// The counters of one cluster.
@@ -39,8 +43,19 @@ pub(crate) struct ClusterStats {
     /// The number of ejections by outlier detection so far, and the ejected endpoints with the end of their ejection.
     ejections: AtomicU64,
     ejected: Mutex<BTreeMap<NetAddr, Instant>>,
+    health: parking_lot::Mutex<Option<Weak<dyn HealthReport>>>,
+    retry_budget: parking_lot::Mutex<RetryBudget>,
     /// The requests of callers without a proxy, once the application has had such a caller.
     pub(super) plain: OnceLock<Arc<Self>>,
+}
+
+/// What the statistics and the reports say about the health of a cluster's endpoints.
+pub(crate) trait HealthReport: Send + Sync {
+    fn sick_instances(&self, cluster: &str) -> Vec<SickInstance>;
+    /// The endpoints that are ejected now.
+    fn ejected(&self) -> Vec<NetAddr>;
+    /// The number of ejections so far.
+    fn ejections(&self) -> u64;
 }
 
 /// Less frequent events of the connections and requests to a cluster's endpoints.
@@ -74,13 +89,19 @@ pub(crate) enum UpstreamEvent {
     Unanswered,
     /// The called sidecar has closed a TCP connection at once: it denies the caller, or its application is down.
     Closed,
+    /// A client has left after an unusually long wait for a response.
+    Abandoned,
+    /// An attempt has not reached the application.
+    Undelivered,
+    /// The called sidecar has shed a request.
+    Shed,
 }
 
 /// The statuses with which the filters of a called sidecar refuse requests, with the names of their counters.
 const REFUSALS: [(u16, &str); 3] = [(401, "upstream_rq_401"), (403, "upstream_rq_403"), (429, "upstream_rq_429")];
 
 /// All events of a cluster, with the names of their counters.
-const EVENTS: [(UpstreamEvent, &str); 15] = [
+const EVENTS: [(UpstreamEvent, &str); 18] = [
     (UpstreamEvent::ConnectTimeout, "upstream_cx_connect_timeout"),
     (UpstreamEvent::NoneHealthy, "upstream_cx_none_healthy"),
     (UpstreamEvent::Overflow, "upstream_rq_pending_overflow"),
@@ -96,6 +117,9 @@ const EVENTS: [(UpstreamEvent, &str); 15] = [
     (UpstreamEvent::WrongIdentity, "ssl.fail_verify_san"),
     (UpstreamEvent::Unanswered, UNANSWERED),
     (UpstreamEvent::Closed, CLOSED),
+    (UpstreamEvent::Abandoned, ABANDONED_STAT),
+    (UpstreamEvent::Undelivered, UNDELIVERED_STAT),
+    (UpstreamEvent::Shed, SHED_STAT),
 ];
 
 impl ClusterStats {
@@ -192,6 +216,29 @@ impl ClusterStats {
         Some(retry)
     }
 
+    /// Whether the cluster's budget for futile retries allows another retry.
+    pub(crate) fn has_retry_budget(&self) -> bool {
+        let first_attempts = read(&self.requests).saturating_sub(read(&self.events[UpstreamEvent::Retry as usize]));
+        let is_allowed = self.retry_budget.lock().allows(first_attempts, clock::since_start());
+        if !is_allowed {
+            self.happened(UpstreamEvent::RetryOverflow);
+        }
+        is_allowed
+    }
+
+    /// Charges the retries of a request that has failed nevertheless.
+    pub(crate) fn charge_retries(&self, retries: u32) {
+        self.retry_budget.lock().charge(retries);
+    }
+
+    pub(crate) fn set_health(&self, health: Option<Weak<dyn HealthReport>>) {
+        *self.health.lock() = health;
+    }
+
+    pub(super) fn health(&self) -> Option<Arc<dyn HealthReport>> {
+        self.health.lock().as_ref()?.upgrade()
+    }
+
     /// The number of active requests to the cluster.
     pub(crate) fn active(&self) -> u64 {
         read(&self.active_requests)
@@ -221,10 +268,16 @@ impl ClusterStats {
         ejected.insert(address.clone(), until);
     }
 
-    /// The endpoints that outlier detection has ejected, and whose ejection has not ended yet.
+    /// The endpoints whose ejection has not ended yet.
     pub(crate) fn ejected_endpoints(&self) -> Vec<NetAddr> {
-        let ejected = self.ejected.lock().unwrap_or_else(PoisonError::into_inner);
-        ejected.iter().filter(|(_, until)| **until > Instant::now()).map(|(address, _)| address.clone()).collect()
+        let mut endpoints = self.health().map(|health| health.ejected()).unwrap_or_default();
+        let outliers = self.ejected.lock().unwrap_or_else(PoisonError::into_inner);
+        for (address, until) in outliers.iter() {
+            if *until > Instant::now() && !endpoints.contains(address) {
+                endpoints.push(address.clone());
+            }
+        }
+        endpoints
     }
 
     /// Sets the number of endpoints in the cluster, and forgets the ejections of removed ones.
@@ -238,12 +291,14 @@ impl ClusterStats {
     /// What the control plane needs to know about the calls to the cluster.
     pub(super) fn totals(&self) -> Totals {
         use UpstreamEvent::{
-            Closed, GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered,
+            Abandoned, Closed, GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Shed, Timeout,
+            Unanswered, Undelivered,
         };
 
         let classes = ["upstream_rq_1xx", "upstream_rq_2xx", "upstream_rq_3xx", "upstream_rq_4xx", "upstream_rq_5xx"];
-        let events = [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered, Closed]
-            .map(|event| event as usize);
+        let events = [GrpcFailure, NoneHealthy, Overflow, ProtocolError, Reset, Retry, Timeout, Unanswered, Closed];
+        let outcomes = [Abandoned, Undelivered, Shed];
+        let events = events.into_iter().chain(outcomes).map(|event| event as usize);
         let events = events.map(|event| (EVENTS[event].1, read(&self.events[event])));
         let refusals = REFUSALS.iter().zip(&self.refusals).map(|((_, name), counter)| (*name, read(counter)));
         let connections = [
@@ -275,7 +330,6 @@ impl ClusterStats {
             ("upstream_cx_rx_bytes_total", &self.received),
             ("upstream_cx_tx_bytes_total", &self.sent),
             ("upstream_rq_total", &self.requests),
-            ("outlier_detection.ejections_enforced_total", &self.ejections),
         ] {
             scope.add(name, Value::Counter(read(counter)));
         }
@@ -289,6 +343,8 @@ impl ClusterStats {
             scope.add(name, Value::Gauge(read(gauge)));
         }
 
+        let ejections = read(&self.ejections) + self.health().map_or(0, |health| health.ejections());
+        scope.add("outlier_detection.ejections_enforced_total", Value::Counter(ejections));
         let ejected = self.ejected_endpoints().len() as u64;
         scope.add("outlier_detection.ejections_active", Value::Gauge(ejected));
         scope.add("membership_healthy", Value::Gauge(read(&self.healthy).saturating_sub(ejected)));

@@ -20,15 +20,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use weft_resilience::report::{ENTRIES_MAX, SickInstance};
 
 use crate::config::Kind;
 
-pub(crate) use cluster::{ClusterStats, UpstreamEvent};
+pub(crate) use cluster::{ClusterStats, HealthReport, UpstreamEvent};
 pub(crate) use count::Active;
 pub(crate) use labels::of_proxy;
 pub(crate) use listener::{DownstreamEvent, ListenerName, ListenerStats};
 pub(crate) use metrics::Metrics;
-pub(crate) use otlp::Deltas;
+pub(crate) use otlp::{Deltas, increase};
 pub(crate) use server::{Server, State};
 pub(crate) use worker::WorkerStats;
 
@@ -61,6 +62,13 @@ impl Stats {
             }
         }
         all
+    }
+
+    /// The sick instances of all clusters, as far as they fit into a report.
+    pub(crate) fn sick_instances(&self) -> Vec<SickInstance> {
+        let clusters = self.clusters.lock();
+        let of_clusters = clusters.iter().filter_map(|(name, cluster)| Some(cluster.health()?.sick_instances(name)));
+        of_clusters.flatten().take(ENTRIES_MAX).collect()
     }
 
     pub(crate) fn listener(&self, name: ListenerName) -> Arc<ListenerStats> {

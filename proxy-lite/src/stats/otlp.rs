@@ -70,8 +70,7 @@ fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static s
     for (stat, total) in &now.counters {
         let increase = total.saturating_sub(last.counters.get(stat).copied().unwrap_or(0));
         if increase > 0 {
-            let data_points = vec![point(increase, interval)];
-            changes.push((*stat, Data::Sum(Sum { data_points, aggregation_temporality, is_monotonic: true })));
+            changes.push((*stat, sum(increase, interval)));
         }
     }
 
@@ -97,6 +96,16 @@ fn changes(last: &Totals, now: &Totals, interval: (u64, u64)) -> Vec<(&'static s
         changes.push((detection::GAUGE, gauge(now.detected.into(), interval)));
     }
     changes
+}
+
+/// The increase of a counter, without an interval.
+pub(crate) fn increase(name: String, count: u64) -> Metric {
+    metric(name, sum(count, (0, 0)))
+}
+
+fn sum(increase: u64, interval: (u64, u64)) -> Data {
+    let aggregation_temporality = AggregationTemporality::Delta.into();
+    Data::Sum(Sum { data_points: vec![point(increase, interval)], aggregation_temporality, is_monotonic: true })
 }
 
 fn metric(name: String, data: Data) -> Metric {

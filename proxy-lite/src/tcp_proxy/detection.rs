@@ -4,7 +4,7 @@
 //! | first bytes | what happens |
 //! |---|---|
 //! | the preface of HTTP/2, in one piece | the proxy serves the client itself |
-//! | a request of HTTP/1 | the bytes pass, and the requests are counted |
+//! | a request of HTTP/1 | the bytes pass, and the requests are counted; between two, the client can leave a sick endpoint |
 //! | a `SETTINGS` frame of the server | it waits for the client's first bytes, which a client of HTTP/2 sends unasked |
 //! | anything else | the bytes pass unseen |
 
@@ -17,6 +17,7 @@ use tokio::time::{Instant, Sleep, sleep};
 use weft_names::detection::Detected;
 
 use super::Next;
+use super::outcomes::Outcomes;
 use crate::access_log::Entry;
 use crate::access_log::agent::{self, RequestLine};
 use crate::clock;
@@ -40,6 +41,9 @@ pub(super) struct Detection<'a> {
     state: State,
     is_taken_over: bool,
     first_end: Option<FirstEnd>,
+    pub(super) outcomes: Option<Box<Outcomes>>,
+    /// The client's next request is held back, because it should go to another endpoint.
+    is_moving: bool,
 }
 
 /// Which side of a connection has ended first, and when.
@@ -76,7 +80,16 @@ impl<'a> Detection<'a> {
     pub(super) fn new(target: &'a Target, current: &'a ListenerHandle, carries_http: Option<&'a Cell<bool>>) -> Self {
         let is_wanted = carries_http.is_some() || target.cluster.transport.is_some();
         let state = if is_wanted { State::Silent(None) } else { State::Unobserved };
-        Self { target, current, carries_http, state, is_taken_over: false, first_end: None }
+        Self {
+            target,
+            current,
+            carries_http,
+            state,
+            is_taken_over: false,
+            first_end: None,
+            outcomes: None,
+            is_moving: false,
+        }
     }
 
     /// Counts a connection that has reached no endpoint as a failed request, if the others carry requests.
@@ -105,6 +118,7 @@ impl<'a> Detection<'a> {
         }
 
         match ended {
+            Ok(()) if self.is_taken_over && self.is_moving && !self.current.is_outdated() => Next::Moves,
             Ok(()) if self.is_taken_over && !self.current.is_outdated() => Next::Streams,
             Ok(()) if self.is_taken_over => Next::Requests,
             Ok(()) => Next::Close,
@@ -191,17 +205,36 @@ impl<'a> Detection<'a> {
 
 impl Observer for Detection<'_> {
     fn poll_see(&mut self, cx: &mut Context<'_>, sender: Sender, bytes: &[u8]) -> Poll<()> {
+        let was_http = matches!(self.state, State::Http1(_));
+        let begins_request =
+            matches!(&self.state, State::Http1(http1) if sender == Sender::Client && http1.exchanges.is_idle());
+        self.is_moving = begins_request
+            && !self.current.is_over()
+            && self.outcomes.as_ref().is_some_and(|outcomes| outcomes.should_move());
+        if self.is_moving {
+            return Poll::Pending;
+        }
+
         match self.state {
-            State::Silent(_) | State::Greeted => return self.poll_first(cx, sender, bytes),
+            State::Silent(_) | State::Greeted => ready!(self.poll_first(cx, sender, bytes)),
             State::Http1(_) => self.see_http1(sender, bytes),
             State::Http2 => return Poll::Pending,
             State::Unobserved => {}
+        }
+
+        match (&mut self.outcomes, sender) {
+            (Some(outcomes), Sender::Client) => outcomes.of_client(bytes.len(), begins_request),
+            (Some(outcomes), Sender::Server) => outcomes.of_server(bytes, was_http),
+            (None, _) => {}
         }
         Poll::Ready(())
     }
 
     fn see_end(&mut self, sender: Sender) {
         let is_counted = matches!(self.state, State::Http1(_));
+        if let Some(outcomes) = &mut self.outcomes {
+            outcomes.see_end(sender, is_counted);
+        }
         self.first_end.get_or_insert(FirstEnd { sender, at: clock::now(), is_counted });
 
         match (sender, &mut self.state) {
@@ -216,6 +249,7 @@ impl Observer for Detection<'_> {
 
     fn needs_bytes(&self) -> bool {
         !matches!(self.state, State::Unobserved)
+            || self.outcomes.as_ref().is_some_and(|outcomes| outcomes.needs_bytes())
     }
 
     fn takes_over(&mut self) -> bool {
@@ -223,7 +257,7 @@ impl Observer for Detection<'_> {
         self.is_taken_over = match &self.state {
             State::Http2 => true,
             State::Silent(_) => is_declared(),
-            State::Http1(http1) => is_declared() && http1.exchanges.is_idle(),
+            State::Http1(http1) => self.is_moving || (is_declared() && http1.exchanges.is_idle()),
             State::Greeted | State::Unobserved => false,
         };
         self.is_taken_over

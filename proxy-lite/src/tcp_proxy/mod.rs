@@ -2,6 +2,8 @@
 
 mod addresses;
 mod detection;
+mod held;
+mod outcomes;
 mod outside;
 mod plain_requests;
 mod streams;
@@ -26,10 +28,14 @@ use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
 use crate::request::Check;
 use crate::routes::hash_of_source;
 use crate::seldom::Seldom;
-use crate::stats::{Active, ListenerStats, WorkerStats};
+use crate::stats::{Active, ListenerStats, UpstreamEvent, WorkerStats};
 use crate::tls::Peer;
-use crate::upstream::{Choice, Client, Connected, PoolError, Pools, TRIES_MAX, Target, Want, connect};
+use crate::upstream::{
+    Choice, Client, ConnectError, Connected, PoolError, PooledConn, Pools, TRIES_MAX, Target, Want, connect,
+};
 use detection::Detection;
+use held::HeldRequests;
+use outcomes::Outcomes;
 use plain_requests::PlainRequests;
 
 /// Serves the TCP connections that a client tunnels through the streams of an HTTP/2 connection. RBAC rules apply to
@@ -54,7 +60,7 @@ pub(crate) async fn serve_tunnels(conn: Conn, caller: Option<Rc<Peer>>, current:
     Connection::accept(conn, threads, listener.until_drained(), serve).await;
 }
 
-/// Accepts the `CONNECT` request of an HTTP/2 stream; `false`: the stream has none. The stream delivers the head of the
+/// Reads the `CONNECT` request of an HTTP/2 stream; `false`: the stream has none. The stream delivers the head of the
 /// request as a whole.
 async fn is_tunnel(down: &mut Conn) -> bool {
     if !down.fill().await.is_ok_and(|read| read > 0) || !down.input.starts_with(b"CONNECT ") {
@@ -62,11 +68,23 @@ async fn is_tunnel(down: &mut Conn) -> bool {
     }
     let Some(end) = memmem::find(&down.input, b"\r\n\r\n") else { return false };
     down.consume(end + 4);
-    down.write_head(b"HTTP/1.1 200 OK\r\n\r\n", false);
     // Count only the bytes of the tunnelled connection, and not the heads of the `CONNECT` request and its response.
     down.received = down.input.len() as u64;
-    down.sent = 0;
     true
+}
+
+/// Answers the `CONNECT` request, if the connection is a tunnel.
+fn accept_tunnel(down: &mut Conn) {
+    if down.stream().is_some() {
+        down.write_head(b"HTTP/1.1 200 OK\r\n\r\n", false);
+        down.sent = 0;
+    }
+}
+
+/// Whether a tunnel is only accepted once the application has, so that its caller can still try another instance. An
+/// authorization service may take longer than the caller waits.
+fn accepts_after_application(tcp: &Tcp, target: &Target) -> bool {
+    target.cluster.resilience.is_inbound && tcp.proxy.outside.is_none() && tcp.proxy.authorizers.is_empty()
 }
 
 /// Forwards a client's TCP connection to the cluster of the listener, until it ends or the RBAC rules deny the client.
@@ -82,40 +100,51 @@ pub(crate) async fn serve(
     carries_http: &Cell<bool>,
     pools: Rc<Pools>,
 ) -> Option<Box<Conn>> {
-    let live = current.get()?;
-    let Service::Tcp(tcp) = &live.service else { return None };
-    // If the listener's cluster is an aggregate one, `target` is the member that gets this connection.
-    let cluster = selected.as_ref().or_else(|| tcp.target())?;
-    let target = if selected.is_some() { cluster } else { cluster.member() };
-
     WorkerStats::called();
-    let log = Log::begin(&live, target, &down, caller.as_deref());
-    let detection = Detection::new(target, &current, tcp.proxy.detects_protocol.then_some(carries_http));
-    // The destination comes from the egress rules, is the connection's original one, or is load-balanced.
-    let next = if tcp.proxy.outside.is_some() {
-        Box::pin(serve_outside(&mut down, &log, target, tcp, &current, &pools)).await
-    } else if matches!(target.cluster.discovery, Discovery::Called) {
-        serve_called(&mut down, &log, target, tcp, &current, detection).await
-    } else {
-        serve_balanced(&mut down, &log, target, tcp, &current, &pools, detection).await
-    };
+    let mut has_moved = false;
+    loop {
+        let live = current.get()?;
+        let Service::Tcp(tcp) = &live.service else { return None };
+        // If the listener's cluster is an aggregate one, `target` is the member that gets this connection.
+        let cluster = selected.as_ref().or_else(|| tcp.target())?;
+        let target = if selected.is_some() { cluster } else { cluster.member() };
+        if !accepts_after_application(tcp, target) {
+            accept_tunnel(&mut down);
+        }
 
-    match next {
-        Next::Close => {}
-        // The client has to see that data may be missing.
-        Next::Reset => down.reset(),
-        Next::Requests => return Some(Box::new(down)),
-        // HTTP/2 was detected, so the proxy serves the client itself and balances each stream. Besides RBAC,
-        // `until_denied` ends this if the listener is removed, stops forwarding TCP or gains an authorization service.
-        Next::Streams => {
-            let _connection = target.request();
-            tokio::select! {
-                () = Box::pin(streams::serve(down, cluster, &current, pools)) => {}
-                () = until_denied(&current, tcp, &log) => {}
+        let log = Log::begin(&live, target, &down, caller.as_deref());
+        let carries_http = tcp.proxy.detects_protocol.then_some(carries_http);
+        // The destination comes from the egress rules, is the connection's original one, or is load-balanced.
+        let next = if tcp.proxy.outside.is_some() {
+            Box::pin(serve_outside(&mut down, &log, target, tcp, &current, &pools)).await
+        } else if matches!(target.cluster.discovery, Discovery::Called) {
+            serve_called(&mut down, &log, target, tcp, &current, Detection::new(target, &current, carries_http)).await
+        } else {
+            let to = Balanced { cluster, target, carries_http, has_moved };
+            serve_balanced(&mut down, &log, to, tcp, &current, &pools).await
+        };
+
+        match next {
+            Next::Close => {}
+            // The client has to see that data may be missing.
+            Next::Reset => down.reset(),
+            Next::Moves => {
+                has_moved = true;
+                continue;
+            }
+            Next::Requests => return Some(Box::new(down)),
+            // HTTP/2 was detected, so the proxy serves the client itself and balances each stream. Besides RBAC,
+            // `until_denied` ends this if the listener is removed, stops forwarding TCP or gains an authorization service.
+            Next::Streams => {
+                let _connection = target.request();
+                tokio::select! {
+                    () = Box::pin(streams::serve(down, cluster, &current, pools)) => {}
+                    () = until_denied(&current, tcp, &log) => {}
+                }
             }
         }
+        return None;
     }
-    None
 }
 
 /// Checks a connection against the listener's RBAC rules, connection limit, rate limits and authorization services.
@@ -174,8 +203,8 @@ async fn serve_outside(
             Continue(gateway) => gateway,
         };
         let log = Log::begin(log.live, &gateway, down, None);
-        let detection = Detection::new(&gateway, current, None);
-        return serve_balanced(down, &log, &gateway, tcp, current, pools, detection).await;
+        let to = Balanced { cluster: &gateway, target: &gateway, carries_http: None, has_moved: false };
+        return serve_balanced(down, &log, to, tcp, current, pools).await;
     }
 
     // At the gateway, the calling sidecar has to pass the listener's filters first.
@@ -199,31 +228,82 @@ fn choice_for(down: &Conn, log: &Log<'_>, tcp: &Tcp) -> Choice {
     Choice { hash, client: Some(client), ..Choice::default() }
 }
 
-/// Forwards a connection to a load-balanced endpoint of `target`, if the listener's filters allow it. Every way out
-/// writes an access log entry.
+/// Where a load-balanced connection goes.
+#[derive(Clone, Copy)]
+struct Balanced<'a> {
+    /// The cluster of the listener, and its member that is tried first.
+    cluster: &'a Arc<Target>,
+    target: &'a Arc<Target>,
+    /// `None`: the proxy does not detect the protocol.
+    carries_http: Option<&'a Cell<bool>>,
+    /// Whether the client has had a connection to another endpoint before.
+    has_moved: bool,
+}
+
+impl<'a> Balanced<'a> {
+    /// Connects to an endpoint of the target, or else of a failover target. Also returns the last cluster that was tried.
+    async fn connect(
+        self,
+        choice: &Choice,
+        tcp: &Tcp,
+        pools: &Pools,
+    ) -> (&'a Arc<Target>, Result<PooledConn, PoolError>) {
+        // For a TCP cluster, `Fresh` gives a new connection or a tunnel on a shared HTTP/2 connection to a sidecar. An
+        // HTTP server needs `Raw`, a connection that no other request shares.
+        let want = if self.target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
+        let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |tries| tries as usize);
+        let taken = pools.take_within(self.target, want, choice, tries_max).await;
+
+        if matches!(taken, Err(PoolError::Failed(..)))
+            && self.target.cluster.resilience.criteria.is_some()
+            && let Some(standby) = self.cluster.member_for_undelivered(&[], Some(self.target))
+            && !Arc::ptr_eq(standby, self.target)
+        {
+            return (standby, Box::pin(pools.take_within(standby, want, choice, tries_max)).await);
+        }
+        (self.target, taken)
+    }
+}
+
+/// Forwards a connection to a load-balanced endpoint, if the listener's filters allow it. Every way out writes an access
+/// log entry.
 async fn serve_balanced(
     down: &mut Conn,
     log: &Log<'_>,
-    target: &Arc<Target>,
+    to: Balanced<'_>,
     tcp: &Tcp,
     current: &ListenerHandle,
     pools: &Rc<Pools>,
-    mut detection: Detection<'_>,
 ) -> Next {
     let live = log.live;
+    let is_unanswered = accepts_after_application(tcp, to.target);
     let _admitted = match admit(log, tcp, pools).await {
         Ok(admitted) => admitted,
-        Err(entry) => return log.write(down, &entry),
+        Err(entry) => {
+            // Another instance would deny the caller too.
+            if is_unanswered {
+                accept_tunnel(down);
+            }
+            return log.write(down, &entry);
+        }
     };
 
-    // Connect to an endpoint. For a TCP cluster, `Fresh` gives a new connection or a tunnel on a shared HTTP/2
-    // connection to a sidecar. An HTTP server needs `Raw`, a connection that no other request shares.
-    let choice = choice_for(down, log, tcp);
-    let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |tries| tries as usize);
-    let want = if target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
-    let mut up = match pools.take_within(target, want, &choice, tries_max).await {
-        Ok(up) => up,
+    let (target, taken) = to.connect(&choice_for(down, log, tcp), tcp, pools).await;
+    match down.stream() {
+        Some(tunnel) if is_unanswered && matches!(taken, Err(PoolError::Failed(..))) => tunnel.refuse(),
+        Some(_) if is_unanswered => accept_tunnel(down),
+        Some(_) | None => {}
+    }
+
+    let mut detection = Detection::new(target, current, to.carries_http);
+    let mut connected = None;
+    let up = match taken {
+        Ok(up) => connected.insert(up),
         Err(why) => {
+            if matches!(why, PoolError::Failed(_, ConnectError::TunnelRefused)) {
+                target.stats.forwarded();
+                target.stats.happened(UpstreamEvent::Closed);
+            }
             tracing::debug!(listener = live.name, "a connection cannot be forwarded: {why:?}");
             let flags = match why {
                 PoolError::NoneHealthy => Flags::NO_HEALTHY_UPSTREAM,
@@ -239,7 +319,8 @@ async fn serve_balanced(
     };
 
     // Report the success now: outlier detection counts consecutive failures, and this connection may last long.
-    up.report(true);
+    up.attempt().connected();
+    detection.outcomes = Outcomes::new(up.attempt(), to.cluster, target, to.has_moved);
     target.stats.forwarded();
     let Ok(_socket) = down.admit_endpoint(&up.conn) else {
         return log.write(down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
@@ -255,13 +336,22 @@ async fn serve_balanced(
             Next::Close
         }
         next = async {
-            match PlainRequests::of(live, down, target) {
-                Some(plain) => plain.forward(down, &mut up.conn, tcp.proxy.idle).await,
-                None => detection.forward(down, &mut up.conn, tcp.proxy.idle).await,
+            let Some(up) = &mut connected else { return Next::Close };
+            if let Some(plain) = PlainRequests::of(live, down, target) {
+                plain.forward(down, &mut up.conn, tcp.proxy.idle).await
+            } else if let Some(held) = HeldRequests::of(target, log.caller) {
+                let reconnect = async |down: &Conn| to.connect(&choice_for(down, log, tcp), tcp, pools).await.1.ok();
+                held.forward(down, &mut connected, tcp.proxy.idle, reconnect).await
+            } else {
+                detection.forward(down, &mut up.conn, tcp.proxy.idle).await
             }
         } => next,
     };
 
+    // A held request has ended without a connection to the application.
+    let Some(up) = connected else {
+        return log.write(down, &Entry { flags: Flags::UPSTREAM_OVERFLOW, ..log.entry() });
+    };
     target.stats.sent(up.conn.sent);
     target.stats.received(up.conn.received);
     log.write(down, &Entry { upstream: Some(up.address()), attempts: 1, ..log.entry() });
@@ -316,6 +406,8 @@ async fn serve_called(
 enum Next {
     Close,
     Reset,
+    /// It speaks HTTP/1, and its next request goes to another endpoint.
+    Moves,
     /// It speaks HTTP/2, and each of its streams gets an endpoint.
     Streams,
     /// Its listener now speaks HTTP, and serves its further requests.

@@ -35,6 +35,8 @@ pub(crate) enum Connected {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConnectError {
     TimedOut,
+    /// The called sidecar has refused a tunnel, because it cannot connect to its application.
+    TunnelRefused,
     Failed(String),
 }
 
@@ -46,7 +48,11 @@ impl ConnectError {
 
 impl fmt::Display for ConnectError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if let Self::Failed(why) = self { why } else { "the connection has timed out" })
+        f.write_str(match self {
+            Self::TimedOut => "the connection has timed out",
+            Self::TunnelRefused => "the sidecar cannot connect to its application",
+            Self::Failed(why) => why,
+        })
     }
 }
 

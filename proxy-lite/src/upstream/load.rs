@@ -6,6 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::time::Duration;
 
+use super::monitor::Counters;
+
 /// How long a measured latency is used for load balancing, and after what time it counts half. An endpoint that was slow
 /// once is thus soon tried again.
 const KNOWN_FOR: Duration = Duration::from_secs(10);
@@ -18,12 +20,15 @@ const SLOWER: f64 = 2.0;
 #[derive(Debug, Default)]
 pub(super) struct Load {
     active: AtomicUsize,
+    /// The active TCP connections whose client has given up. They stay open for as long as the endpoint is frozen.
+    deserted: AtomicUsize,
     /// The latency, and until when it is used, in nanoseconds. Of two threads that write at once, either one wins.
     latency: AtomicU64,
     known_until: AtomicU64,
     /// How long the last response has taken, in nanoseconds; 0: there was none.
     last_response: AtomicU64,
     is_silent: AtomicBool,
+    pub(super) counters: Counters,
 }
 
 impl Load {
@@ -33,6 +38,18 @@ impl Load {
 
     pub(super) fn end(&self) {
         self.active.fetch_sub(1, Relaxed);
+    }
+
+    pub(super) fn add_deserted(&self) {
+        self.deserted.fetch_add(1, Relaxed);
+    }
+
+    pub(super) fn remove_deserted(&self) {
+        self.deserted.fetch_sub(1, Relaxed);
+    }
+
+    fn busy(&self) -> f64 {
+        self.active.load(Relaxed).saturating_sub(self.deserted.load(Relaxed)) as f64
     }
 
     /// Whether the endpoint has left a connection attempt, a ping or a tunnel without any answer. It then gets requests
@@ -69,6 +86,11 @@ impl Load {
         }
     }
 
+    /// Forgets the latency, so that an endpoint that has recovered gets its share again.
+    pub(super) fn forget_latency(&self) {
+        self.known_until.store(0, Relaxed);
+    }
+
     fn latency(&self, now: Duration) -> Option<u64> {
         let left = Duration::from_nanos(self.known_until.load(Relaxed)).saturating_sub(now);
         let share = (-KNOWN_FOR.saturating_sub(left).div_duration_f64(HALF_LIFE)).exp2();
@@ -77,8 +99,8 @@ impl Load {
 
     /// Whether the endpoint `other` should get the next request instead of this one. Each has a weight.
     pub(super) fn is_beaten_by(&self, weight: f64, other: &Self, other_weight: f64, now: Duration) -> bool {
-        let load = self.active.load(Relaxed) as f64 / weight;
-        let other_load = other.active.load(Relaxed) as f64 / other_weight;
+        let load = self.busy() / weight;
+        let other_load = other.busy() / other_weight;
         let expected = |(own, others): (u64, u64)| (own as f64 * (load + 1.0), others as f64 * (other_load + 1.0));
         let (own, others) = self.latency(now).zip(other.latency(now)).map_or((1.0, 1.0), expected);
         match own / others {
@@ -102,6 +124,9 @@ mod tests {
         assert!(!beats(&quick, &slow, begin));
         slow.begin();
         assert!(beats(&quick, &slow, begin), "without latencies, the active requests decide");
+        slow.add_deserted();
+        assert!(!beats(&quick, &slow, begin), "a connection without a client is no load");
+        slow.remove_deserted();
         slow.end();
         twice(&quick, ms(2), begin);
         twice(&slow, ms(3), begin);

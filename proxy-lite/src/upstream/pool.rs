@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
@@ -10,8 +11,10 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
+use weft_resilience::Outcome;
 
 use super::application::Client;
+use super::attempt::Attempt;
 use super::balance::{Balancer, Weighted};
 use super::connect::ConnectError;
 use super::endpoint_pool::{EndpointPool, Opened, Usage};
@@ -41,6 +44,8 @@ pub(crate) struct Choice {
     pub(crate) hash: Option<u64>,
     /// Endpoints that get the request only if there is no other one.
     pub(crate) tried: Vec<NetAddr>,
+    /// Endpoints that must not get the request.
+    pub(crate) avoided: Vec<NetAddr>,
     /// The client, for a cluster that shows its address to its endpoints.
     pub(crate) client: Option<Client>,
 }
@@ -102,39 +107,45 @@ struct PoolKey {
     is_detected: bool,
 }
 
-struct Slots {
+/// The load balancer and the endpoint pools of one thread for one cluster.
+pub(super) struct Slots {
     /// A weak reference, so that the pools of a thread do not keep a removed cluster in memory.
     target: Weak<Target>,
-    endpoints: Arc<Endpoints>,
+    pub(super) endpoints: Arc<Endpoints>,
     cluster: Arc<Cluster>,
-    stats: Arc<ClusterStats>,
+    pub(super) stats: Arc<ClusterStats>,
     identity: Option<Arc<Identity>>,
     pools: Vec<Rc<EndpointPool>>,
-    balancer: Balancer,
-    is_detected: bool,
+    pub(super) balancer: Balancer,
+    pub(super) is_detected: bool,
     /// The same as `Pools::freed`.
     freed: Rc<Notify>,
 }
 
-/// Counts an active request to the endpoint at this position until this value is dropped.
-struct InFlight {
-    slots: Rc<Slots>,
-    chosen: usize,
+/// Counts an active request to an endpoint until this value is dropped.
+pub(crate) struct InFlight {
+    pub(crate) attempt: Attempt,
 }
 
 impl InFlight {
     fn begin(slots: &Rc<Slots>, chosen: usize) -> Self {
         slots.balancer.begin();
         slots.load(chosen).begin();
-        Self { slots: Rc::clone(slots), chosen }
+        let attempt = Attempt::new(slots, chosen);
+        attempt.begin();
+        Self { attempt }
+    }
+
+    fn slots(&self) -> &Slots {
+        &self.attempt.slots
     }
 
     fn pool(&self) -> &Rc<EndpointPool> {
-        &self.slots.pools[self.chosen]
+        &self.slots().pools[self.attempt.chosen]
     }
 
     fn load(&self) -> &Load {
-        self.slots.load(self.chosen)
+        self.attempt.load()
     }
 
     /// Counts a request as pending while its connection is being opened, if the cluster sets a limit for such requests.
@@ -158,7 +169,7 @@ impl InFlight {
     async fn take(&self, target: &Arc<Target>, want: Want) -> Result<(Opened, bool), ConnectError> {
         let mut tries = 0;
         loop {
-            let (opened, is_used) = self.pool().take(target, self.chosen, want).await?;
+            let (opened, is_used) = self.pool().take(target, self.attempt.chosen, want).await?;
             let tunnel = match opened.conn.stream() {
                 Some(stream) if target.speaks() == Protocol::Tcp => stream,
                 _ => return Ok((opened, is_used)),
@@ -170,6 +181,9 @@ impl InFlight {
                 Ok(Ok(())) => return Ok((opened, is_used)),
                 // The endpoint may have closed a reused connection in the meantime, so try again.
                 Ok(Err(_)) if is_used && tries < TRIES_MAX => {}
+                Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {
+                    return Err(ConnectError::TunnelRefused);
+                }
                 Ok(Err(error)) => return Err(ConnectError::Failed(error.to_string())),
                 Err(_) => {
                     // If nothing at all has arrived since the stream was opened, drain the connection and make load
@@ -177,7 +191,7 @@ impl InFlight {
                     self.load().set_silent(tunnel.on_timeout());
                     target.stats.happened(UpstreamEvent::ConnectTimeout);
                     // Only the connection may be dead. Without another endpoint, a new connection is tried.
-                    if !is_used || tries > 1 || self.slots.pools.len() > 1 {
+                    if !is_used || tries > 1 || self.slots().pools.len() > 1 {
                         return Err(ConnectError::TimedOut);
                     }
                 }
@@ -189,7 +203,7 @@ impl InFlight {
 impl Drop for InFlight {
     fn drop(&mut self) {
         self.load().end();
-        self.slots.freed.notify_waiters();
+        self.slots().freed.notify_waiters();
     }
 }
 
@@ -199,31 +213,29 @@ pub(crate) struct PooledConn {
     /// The connection has carried requests before, so the endpoint may have closed it just now.
     pub(crate) is_used: bool,
     usage: Usage,
-    in_flight: InFlight,
+    pub(crate) in_flight: InFlight,
     _request: Active<ClusterStats>,
 }
 
 impl PooledConn {
-    /// Reports the result of the request to outlier detection. A failure counts like a response with the status 503.
-    pub(crate) fn report(&self, is_fine: bool) {
-        self.in_flight.slots.report(self.in_flight.chosen, if is_fine { 200 } else { 503 });
-    }
-
-    /// Reports the status of the response to outlier detection. A detected status ejects no endpoint.
-    pub(crate) fn report_status(&self, status: u16) {
-        self.in_flight.slots.report(self.in_flight.chosen, if self.in_flight.slots.is_detected { 200 } else { status });
+    pub(crate) const fn attempt(&self) -> &Attempt {
+        &self.in_flight.attempt
     }
 
     /// Records how long the endpoint took until its response began, for load balancing.
     pub(crate) fn answered_after(&self, time: Duration) {
-        if self.in_flight.slots.pools.len() > 1 {
+        if self.in_flight.slots().pools.len() > 1 {
             self.in_flight.load().note(time, clock::since_start());
         }
     }
 
     /// Records how long a request has waited for its response until the client gave up or a timeout passed.
     pub(crate) fn abandoned_after(&self, time: Duration) {
-        self.in_flight.load().note_at_least(time, clock::since_start());
+        // The monitor needs a second attempt to eject and name a silent endpoint, which a high latency would put off.
+        let load = self.in_flight.load();
+        if self.in_flight.slots().balancer.balance().monitor().is_none() || load.counters.has_answered_within(time) {
+            load.note_at_least(time, clock::since_start());
+        }
     }
 
     /// Resets the connection, so that the endpoint sees that data is missing.
@@ -233,12 +245,12 @@ impl PooledConn {
 
     /// The address of the endpoint to which the connection leads.
     pub(crate) fn address(&self) -> &NetAddr {
-        &self.in_flight.slots.endpoints.list[self.in_flight.chosen].address
+        self.attempt().address()
     }
 
     /// The host name of the endpoint, if it has one.
     pub(crate) fn host(&self) -> Option<&str> {
-        self.in_flight.slots.endpoints.list[self.in_flight.chosen].host.as_deref()
+        self.in_flight.slots().endpoints.list[self.attempt().chosen].host.as_deref()
     }
 
     /// Returns the connection to its pool, for the next request.
@@ -246,8 +258,8 @@ impl PooledConn {
         let Self { conn, usage, in_flight, .. } = self;
         in_flight.pool().give_back(
             Opened { conn, usage },
-            &in_flight.slots.cluster.connections,
-            in_flight.slots.identity.clone(),
+            &in_flight.slots().cluster.connections,
+            in_flight.slots().identity.clone(),
         );
     }
 }
@@ -317,8 +329,9 @@ impl Pools {
                 Err(why) => failure = PoolError::Failed(target.endpoints.list[chosen].address.clone(), why),
             }
 
-            // For outlier detection, a failure to connect counts as status 503.
-            slots.report(chosen, 503);
+            // An endpoint that refuses connections is probed often. One that ignores them would delay these requests.
+            let has_timed_out = matches!(failure, PoolError::Failed(_, ConnectError::TimedOut));
+            in_flight.attempt.end(if has_timed_out { Outcome::Abandoned } else { Outcome::Undelivered });
             tried.push(chosen);
         }
 
@@ -435,7 +448,8 @@ fn is_admitted(target: &Target) -> bool {
 }
 
 impl Slots {
-    fn report(&self, chosen: usize, status: u16) {
+    /// Reports a status to outlier detection.
+    pub(super) fn report(&self, chosen: usize, status: u16) {
         for (address, until) in self.balancer.balance().report(chosen, status) {
             self.stats.record_ejection(address, until);
         }
@@ -445,8 +459,32 @@ impl Slots {
         self.balancer.balance().load(endpoint)
     }
 
-    /// Selects an endpoint, but none of those that have `failed` just now, and a silent one only if there is no other.
+    /// Selects an endpoint that the request does not avoid, and that has not `failed` just now.
     fn choose(&self, choice: &Choice, failed: &[usize]) -> Option<usize> {
+        if choice.avoided.is_empty() && failed.is_empty() {
+            return self.choose_except(choice, failed);
+        }
+
+        let excluded = self.with_positions(failed, &choice.avoided);
+        let chosen = self.choose_except(choice, &excluded);
+        let balance = self.balancer.balance();
+        if chosen.is_some() || balance.monitor().is_none() {
+            return chosen;
+        }
+        // A sick endpoint, or a more distant one, is better than none.
+        let others = balance.healthy_except(&choice.avoided).filter(|endpoint| !failed.contains(endpoint));
+        others.min_by_key(|endpoint| (self.load(*endpoint).is_silent(), balance.is_withheld(*endpoint)))
+    }
+
+    /// These positions, and those of the endpoints with these addresses.
+    fn with_positions(&self, positions: &[usize], addresses: &[NetAddr]) -> Vec<usize> {
+        let endpoints = self.endpoints.list.iter().enumerate();
+        let found = endpoints.filter(|(_, endpoint)| addresses.contains(&endpoint.address)).map(|(index, _)| index);
+        found.chain(positions.iter().copied()).collect()
+    }
+
+    /// Selects an endpoint, but none of those that have `failed`, and a silent one only if there is no other.
+    fn choose_except(&self, choice: &Choice, failed: &[usize]) -> Option<usize> {
         let first = self.choose_untried(choice, failed)?;
         if !self.load(first).is_silent() {
             return Some(first);
@@ -471,10 +509,7 @@ impl Slots {
             return choose(failed);
         }
 
-        let endpoints = self.endpoints.list.iter().enumerate();
-        let tried = endpoints.filter(|(_, endpoint)| choice.tried.contains(&endpoint.address)).map(|(index, _)| index);
-        let skipped: Vec<_> = tried.chain(failed.iter().copied()).collect();
-        choose(&skipped).or_else(|| choose(failed))
+        choose(&self.with_positions(failed, &choice.tried)).or_else(|| choose(failed))
     }
 
     /// Whether the first endpoint is likely to respond sooner than the second one.

@@ -19,6 +19,8 @@ use weft_proto::envoy::extension::aggregate_cluster::ClusterConfig;
 use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::UpstreamProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
+use weft_proto::google::protobuf::value::Kind;
+use weft_resilience::wire::{ClusterPolicy, METADATA, METADATA_KEY};
 
 use super::Endpoints;
 use crate::decode::refuse::{only, refuse};
@@ -77,6 +79,7 @@ pub(crate) struct Cluster {
     pub(crate) uses_all_addresses: bool,
     pub(crate) limits: Limits,
     pub(crate) outliers: Option<Outliers>,
+    pub(crate) resilience: ClusterPolicy,
     pub(crate) health_check: Option<HealthCheck>,
     /// Whether the names of headers keep their upper and lower case. HTTP/2 has only lower case.
     pub(crate) keeps_header_case: bool,
@@ -141,6 +144,7 @@ impl Cluster {
             uses_all_addresses: wire.cluster_discovery_type == Some(strict_dns),
             limits: Limits::read(wire.circuit_breakers.as_ref())?,
             outliers: wire.outlier_detection.as_ref().map(Outliers::read).transpose()?,
+            resilience: resilience(wire).unwrap_or_default(),
             health_check: HealthCheck::read(&wire.health_checks)?,
         })
     }
@@ -154,6 +158,12 @@ impl Cluster {
     /// Whether a connection depends on the addresses of a client, so that it cannot serve others.
     pub(crate) const fn shows_clients(&self) -> bool {
         matches!(self.source, Source::Caller | Source::ProxyToCalled) || self.proxy_header.is_some()
+    }
+
+    /// The value with which the sidecars of the called service mark undelivered and shed requests.
+    #[inline]
+    pub(crate) fn expected_mark(&self) -> Option<[u8; 8]> {
+        if self.resilience.is_inbound { None } else { self.resilience.mark.as_bytes().try_into().ok() }
     }
 
     /// The endpoints that are a part of the cluster itself.
@@ -204,6 +214,13 @@ impl Discovery {
         let config = config.ok_or_else(|| format!("the cluster type {} has no typed_config", custom.name))?;
         Ok(Self::Aggregate(unpack::<ClusterConfig>(config)?.clusters))
     }
+}
+
+/// The policy in the cluster's metadata. It restricts no call, so one that a later version has written may be ignored.
+fn resilience(wire: &Wire) -> Option<ClusterPolicy> {
+    let value = wire.metadata.as_ref()?.filter_metadata.get(METADATA)?.fields.get(METADATA_KEY)?;
+    let Some(Kind::StringValue(json)) = &value.kind else { return None };
+    serde_json::from_str(json).ok()
 }
 
 fn panic_percent(wire: Option<&CommonLbConfig>) -> Result<u32, Fault> {

@@ -39,6 +39,10 @@ impl Balancer {
         skipped: &[usize],
         is_better: impl Fn(Weighted, Weighted) -> bool,
     ) -> Option<usize> {
+        if let Some(monitor) = self.balance.monitor() {
+            monitor.refresh();
+        }
+
         // Rebuild the list of usable endpoints after an ejection, a return or a change of weights.
         let usable = &mut *self.usable.borrow_mut();
         if !usable.is_valid(&self.balance) {
@@ -51,6 +55,15 @@ impl Balancer {
             && !skipped.contains(&next)
         {
             return Some(next);
+        }
+
+        // While an endpoint has room for a probe, it gets every other request.
+        if !usable.withheld.is_empty() && skipped.is_empty() && rand::random() {
+            let probed = usable.withheld.iter().find(|endpoint| self.balance.load(**endpoint).counters.takes_probe());
+            if let Some(&probed) = probed {
+                self.next.set(Some(probed));
+                return Some(probed);
+            }
         }
 
         // Select a priority level, and then an endpoint in it.

@@ -1,7 +1,7 @@
 //! Load balancing: selects the endpoint of a cluster for each request.
 //!
 //! ```text
-//! Endpoints, Detector ─> Balance (shared by all threads) ─> Usable ─> Balancer (one for each thread) ─> endpoint
+//! Endpoints, Monitor, Detector ─> Balance (shared by all threads) ─> Usable ─> Balancer (one for each thread) ─> endpoint
 //! ```
 
 mod balancer;
@@ -13,17 +13,22 @@ mod shared_table;
 mod usable;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
+
+use weft_resilience::health::{Criteria, Standing};
 
 use self::hash_table::{Entry, HashTable};
 use self::shared_table::{SharedTable, Table};
 use self::usable::Usable;
 use super::load::Load;
+use super::monitor::{LONG_WAIT_DEFAULT, Monitor};
 use super::outlier_detection::{Detector, Ejection, Health};
 use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{Cluster, Endpoint, Endpoints, Policy};
+use crate::config::{Cluster, Endpoint, Endpoints, Policy, Protocol};
+use crate::gate::Gate;
+use crate::stats::HealthReport;
 
 pub(super) use balancer::Balancer;
 pub(super) use random::Weighted;
@@ -35,6 +40,8 @@ pub(crate) struct Balance {
     cluster: Arc<Cluster>,
     endpoints: Arc<Endpoints>,
     detector: Detector,
+    monitor: Option<Arc<Monitor>>,
+    gate: Option<Arc<Gate>>,
     /// For each endpoint, when it became a part of the cluster.
     since: Vec<u64>,
     priorities: Vec<Priority>,
@@ -63,10 +70,26 @@ impl Balance {
         let known: HashMap<_, _> = before.iter().flat_map(|before| before.known()).collect();
         let state =
             |endpoint: &Endpoint| known.get(&endpoint.address).cloned().unwrap_or_else(|| (now, Arc::default()));
-        let (since, health) = endpoints.list.iter().map(state).unzip();
+        let (since, health): (Vec<u64>, Vec<Arc<Health>>) = endpoints.list.iter().map(state).unzip();
+
+        let policy = &cluster.resilience;
+        let monitor = policy.criteria.map(|criteria| {
+            let known = before.and_then(|before| before.monitor.clone()).filter(|known| known.criteria == criteria);
+            let monitor = known.unwrap_or_else(|| Arc::new(Monitor::new(criteria)));
+            let addresses = endpoints.list.iter().map(|endpoint| endpoint.address.clone());
+            monitor.set_endpoints(addresses.zip(health.iter().map(|health| Arc::clone(&health.load))).collect());
+            monitor
+        });
+        // If the monitor judges failures, the cluster's outlier detection is meant for Envoy and for earlier versions.
+        let outliers = if policy.criteria == Some(Criteria::All) { None } else { cluster.outliers };
+
+        // The streams of a detected protocol need one too.
+        let has_gate = policy.limits_load || (monitor.is_some() && cluster.protocol == Protocol::Tcp);
 
         let balance = Self {
-            detector: Detector::new(cluster.outliers, health, before.map(|before| &before.detector)),
+            detector: Detector::new(outliers, health, before.map(|before| &before.detector)),
+            monitor,
+            gate: has_gate.then(|| before.and_then(|before| before.gate.clone()).unwrap_or_default()),
             since,
             priorities: priorities(&endpoints.list),
             begun,
@@ -111,6 +134,80 @@ impl Balance {
 
     pub(super) fn load(&self, endpoint: usize) -> &Arc<Load> {
         &self.detector.endpoints()[endpoint].load
+    }
+
+    #[inline]
+    pub(super) fn monitor(&self) -> Option<&Monitor> {
+        self.monitor.as_deref()
+    }
+
+    #[inline]
+    pub(super) const fn gate(&self) -> Option<&Arc<Gate>> {
+        self.gate.as_ref()
+    }
+
+    pub(crate) fn health_report(&self) -> Option<Weak<dyn HealthReport>> {
+        let monitor: Weak<Monitor> = Arc::downgrade(self.monitor.as_ref()?);
+        Some(monitor)
+    }
+
+    /// Whether no endpoint has a symptom.
+    #[inline]
+    pub(super) fn is_well(&self) -> bool {
+        let Some(monitor) = self.monitor() else { return true };
+        monitor.refresh();
+        monitor.is_well()
+    }
+
+    pub(crate) fn is_sticky(&self) -> bool {
+        self.cluster.resilience.criteria == Some(Criteria::Sticky)
+    }
+
+    /// Whether a caller that leaves after this time has abandoned its request, instead of merely cancelling it.
+    pub(crate) fn is_long_wait(&self, waited: Duration) -> bool {
+        match self.monitor() {
+            Some(monitor) => waited >= monitor.long_wait(),
+            None => !self.cluster.resilience.mark.is_empty() && waited >= LONG_WAIT_DEFAULT,
+        }
+    }
+
+    /// The endpoints whose requests are unlikely to be answered.
+    pub(crate) fn hanging(&self) -> Vec<NetAddr> {
+        self.monitor().map(Monitor::hanging).unwrap_or_default()
+    }
+
+    /// Whether the monitor keeps an endpoint from its usual share. A probe cannot choose among sticky requests, so such an
+    /// endpoint gets all of its own.
+    pub(super) fn is_withheld(&self, endpoint: usize) -> bool {
+        match self.load(endpoint).counters.standing() {
+            Standing::Serving => false,
+            Standing::Probing { .. } => self.monitor.is_some() && !self.is_sticky(),
+            Standing::Ejected => self.monitor.is_some(),
+        }
+    }
+
+    /// The healthy endpoints apart from these, whatever the monitor says. A last resort has no healthy ones, and is called
+    /// in panic mode; then all count.
+    pub(super) fn healthy_except(&self, avoided: &[NetAddr]) -> impl Iterator<Item = usize> {
+        let list = &self.endpoints.list;
+        let is_last_resort = self.is_last_resort();
+        let others = (0..list.len()).filter(|endpoint| !avoided.contains(&list[*endpoint].address));
+        others.filter(move |endpoint| is_last_resort || self.is_healthy(*endpoint, || self.now()))
+    }
+
+    /// With these criteria, the panic threshold is not the user's.
+    fn is_last_resort(&self) -> bool {
+        self.cluster.panic_percent > 0 && self.cluster.resilience.criteria == Some(Criteria::All) && !self.has_healthy()
+    }
+
+    /// Whether an endpoint apart from these gets its usual share.
+    pub(crate) fn has_serving(&self, avoided: &[NetAddr]) -> bool {
+        self.healthy_except(avoided).any(|endpoint| !self.is_withheld(endpoint))
+    }
+
+    /// A number that grows whenever an endpoint is ejected, or its standing changes.
+    fn changes(&self) -> u64 {
+        self.detector.ejections() + self.monitor().map_or(0, Monitor::changes)
     }
 
     /// Whether an endpoint can get a request.

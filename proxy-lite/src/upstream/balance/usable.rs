@@ -17,8 +17,10 @@ const OUTDATED_MS: u64 = 20;
 
 /// The endpoints that get requests, until one of them is ejected, another one returns, or a weight changes.
 pub(super) struct Usable {
-    /// The number of ejections at the time when this value was made.
-    ejections: u64,
+    /// [`Balance::changes`] at the time when this value was made.
+    changes: u64,
+    /// The healthy endpoints that only get probes, or nothing.
+    pub(super) withheld: Vec<usize>,
     /// When an endpoint returns or a weight changes; `None`: never.
     pub(super) until: Option<u64>,
     pub(super) levels: Vec<Level>,
@@ -42,26 +44,38 @@ enum Selection {
 impl Usable {
     /// Works out which endpoints get requests at the time `now`, and the load of each priority.
     pub(super) fn new(balance: &Balance, now: u64) -> Self {
-        // Read the number of ejections first: if an endpoint is ejected meanwhile, this value is not valid.
-        let ejections = balance.detector.ejections();
+        // Read the number of changes first: if an endpoint is ejected meanwhile, this value is not valid.
+        let changes = balance.changes();
+
+        let is_last_resort = balance.is_last_resort();
+        let healthy = (0..balance.endpoints.list.len())
+            .filter(|endpoint| is_last_resort || balance.is_healthy(*endpoint, || now));
+        let (withheld, mut serving): (Vec<_>, Vec<_>) = healthy.partition(|endpoint| balance.is_withheld(*endpoint));
+        if serving.is_empty() {
+            serving.clone_from(&withheld);
+        }
 
         let count = |priority: &Priority| Count {
-            healthy: priority.endpoints.iter().filter(|endpoint| balance.is_healthy(**endpoint, || now)).count(),
+            healthy: priority.endpoints.iter().filter(|endpoint| serving.binary_search(endpoint).is_ok()).count(),
             all: priority.endpoints.len(),
         };
         let counts: Vec<_> = balance.priorities.iter().map(count).collect();
         let overprovisioning = balance.endpoints.overprovisioning;
-        let panic = balance.cluster.panic_percent;
+        // The monitor itself brings endpoints back if the others are overloaded.
+        let panic = if withheld.is_empty() { balance.cluster.panic_percent } else { 0 };
         let loads = loads(&counts, overprovisioning as usize, panic as usize);
-        let levels =
-            balance.priorities.iter().zip(loads).map(|(priority, load)| Level::new(balance, priority, load, now));
+        let levels = balance
+            .priorities
+            .iter()
+            .zip(loads)
+            .map(|(priority, load)| Level::new(balance, priority, load, &serving, now));
         let levels = Vec::from_iter(levels);
 
         // The result expires when an ejected endpoint returns, a weight changes, or an outdated hash table is due.
         let returns = balance.detector.endpoints().iter().filter_map(|health| health.ejected_until(|| now));
         let is_outdated = levels.iter().any(|level| matches!(level.selection, Selection::Table(Table::Outdated(_))));
         let until = returns.chain(next_weights(balance, now)).chain(is_outdated.then_some(now + OUTDATED_MS)).min();
-        Self { ejections, until, levels }
+        Self { changes, withheld, until, levels }
     }
 
     pub(super) fn in_turns(mut self, in_turns: bool) -> Self {
@@ -77,7 +91,7 @@ impl Usable {
     }
 
     pub(super) fn is_valid(&self, balance: &Balance) -> bool {
-        self.ejections == balance.detector.ejections() && self.until.is_none_or(|until| balance.now() < until)
+        self.changes == balance.changes() && self.until.is_none_or(|until| balance.now() < until)
     }
 
     /// Selects a priority by its load: all requests with the same hash go to the same one.
@@ -104,9 +118,10 @@ fn next_weights(balance: &Balance, now: u64) -> Option<u64> {
 }
 
 impl Level {
-    /// Collects the healthy endpoints of a priority, or all in panic mode, and prepares the choice among them.
-    fn new(balance: &Balance, priority: &Priority, load: Load, now: u64) -> Self {
-        let used = priority.endpoints.iter().filter(|endpoint| load.is_panic || balance.is_healthy(**endpoint, || now));
+    /// Collects the serving endpoints of a priority, or all in panic mode, and prepares the choice among them.
+    fn new(balance: &Balance, priority: &Priority, load: Load, serving: &[usize], now: u64) -> Self {
+        let used =
+            priority.endpoints.iter().filter(|endpoint| load.is_panic || serving.binary_search(endpoint).is_ok());
         let weighted = used.map(|endpoint| Weighted { endpoint: *endpoint, weight: balance.weight(*endpoint, now) });
         let candidates: Candidates = weighted.collect();
 
