@@ -32,9 +32,13 @@ async fn failures_with_ejection(mesh: &Mesh, calls: usize) -> usize {
     failed
 }
 
+/// Outlier detection on its own, as in an upgraded cluster. `bad_days.rs` has the defaults of a new one.
 async fn failing_instances_are_left_out(own: BuiltInProxy) {
     for failure in [Failure::Status, Failure::Reset, Failure::Silence] {
         let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
+        let config = json!({ "adaptive_resilience": false });
+        let defaults = json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config });
+        mesh.agent.write_config(&defaults).await;
         let route = json!({ "Destination": { "RequestTimeout": "300ms" } });
         mesh.agent.write_config(&json!({ "Kind": "service-router", "Name": "api", "Routes": [route] })).await;
         let second = mesh.add_instance("api-2").await;

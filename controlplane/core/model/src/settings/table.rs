@@ -314,9 +314,10 @@ table! {
                 instance, end an overload, and call instances whose agent is silent as a last resort.",
             page: "resilience.md",
             adoption: Adoption::Caution(
-                "The built-in proxy repeats a failed GET or HEAD request once, and a failover also starts when \
-                instances are slow or flaky. A service that must get no calls without its agent needs \
-                LastResort = false. An Envoy that an earlier version has started needs a restart.",
+                "The built-in proxy repeats a failed GET or HEAD request once, and moves a TCP connection with \
+                HTTP/1 requests away from a sick instance. A failover also starts when instances are slow or flaky. \
+                A service that must get no calls without its agent needs LastResort = false. An Envoy that an \
+                earlier version has started needs a restart, and in Kubernetes connectInject.verifyEnvoy.",
             ),
         },
         first_default: false,

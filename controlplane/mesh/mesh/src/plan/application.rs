@@ -7,6 +7,7 @@ use weft_model::config_entry::Protocol;
 use weft_model::feature::ORIGINAL_ADDRESSES;
 use weft_model::registration::transparent::{self, BIND_ADDRESS};
 use weft_model::settings::{self, CALLER_ADDRESS, CallerAddress};
+use weft_resilience::wire::ClusterPolicy;
 use weft_state::StateView;
 
 use super::ListenerForm;
@@ -33,6 +34,7 @@ pub struct LocalApp {
     pub is_for_built_in_proxy: bool,
     /// The header of the PROXY protocol with which each connection begins.
     pub proxy_header: Option<ProxyProtocol>,
+    pub resilience: Option<ClusterPolicy>,
 }
 
 /// The address from which a proxy connects to a program on its machine.
@@ -68,6 +70,7 @@ impl LocalApp {
             has_ipv6_callers: false,
             is_for_built_in_proxy: false,
             proxy_header: None,
+            resilience: None,
         }
     }
 

@@ -7,10 +7,11 @@ use weft_model::catalog::Locality;
 use weft_model::config_entry::{KEEPALIVE_PROBES_MAX, KEEPALIVE_SECONDS_MAX, Protocol};
 use weft_model::discovery_chain::{Selection, Target, digest};
 use weft_names::cluster_name::Prefix;
+use weft_resilience::wire::ClusterPolicy;
 use weft_state::StateView;
 
 use super::remote_targets::{self, RemoteTarget};
-use super::{HealthCheck, Part, PeerService, Pings, Plan, ProxyId, TrustBundle, extensions};
+use super::{HealthCheck, Part, PeerService, Pings, Plan, ProxyId, TrustBundle, extensions, resilience};
 use crate::Notice;
 use crate::bridges::Bridges;
 use crate::mesh_gateways::GatewayMode;
@@ -54,6 +55,7 @@ pub struct Cluster {
     /// For a target at a cluster peer: how it is addressed and identified.
     pub peer: Option<PeerService>,
     pub keeps_header_case: bool,
+    pub resilience: Option<ClusterPolicy>,
 }
 
 /// A cluster that sends requests to the first of its members that has a healthy endpoint.
@@ -89,6 +91,8 @@ pub(super) struct UpstreamPolicy {
     pub(super) source: Option<Arc<str>>,
     /// The targets in other datacenters and at peers.
     pub(super) remote: BTreeMap<Target, RemoteTarget>,
+    /// `None` without the setting `adaptive_resilience`.
+    pub(super) adaptive: Option<resilience::AdaptiveProxy>,
 }
 
 /// The percentage of healthy endpoints below which requests go to all endpoints.
@@ -141,6 +145,8 @@ pub struct OutlierDetection {
     pub gateway_failures: Option<u32>,
     /// The percentage of failed requests that leads to an ejection; `None`: no percentage does.
     pub failure_percent: Option<u32>,
+    /// Whether Envoy is told that a shed request is no error. The built-in proxy knows that.
+    pub ignores_shed: bool,
 }
 
 impl ClusterId {
@@ -354,7 +360,7 @@ impl ClusterSet<'_> {
             Some(remote) => remote.connect_timeout_ms(policy.connect_timeout_ms),
             None => policy.connect_timeout_ms,
         };
-        let cluster = Cluster {
+        let mut cluster = Cluster {
             id,
             protocol: self.protocol,
             connect_timeout_ms: upstream.connect_timeout_ms.unwrap_or(target_timeout_ms),
@@ -368,7 +374,11 @@ impl ClusterSet<'_> {
             pings: None,
             peer: remote.and_then(|remote| remote.peer.clone()),
             keeps_header_case: upstream.keeps_header_case,
+            resilience: None,
         };
+        if let Some(proxy) = upstream.adaptive {
+            resilience::add_to_upstream(&mut cluster, policy.panic_percent.is_some(), proxy);
+        }
         self.by_name.insert(name, PlannedCluster { cluster, has_failover });
     }
 }
@@ -442,6 +452,7 @@ impl OutlierDetection {
             max_failures: check.small("max_failures", notices).filter(|count| *count > 0),
             enforcing_percent: check.small("enforcing_consecutive_5xx", notices).filter(is_percentage),
             max_ejection_percent: check.small("max_ejection_percent", notices).filter(is_percentage),
+            ignores_shed: false,
             base_ejection_ms,
             max_ejection_ms,
             gateway_failures: check.small("gateway_failures", notices).filter(|count| *count > 0),

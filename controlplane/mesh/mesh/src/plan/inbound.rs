@@ -19,7 +19,7 @@ use super::filters::Extensions;
 use super::listener_limits::{ListenerLimits, TCP_IDLE_MS};
 use super::{
     Authorizer, ConnectionFilter, ExtensionFilterRef, ListenerForm, Listeners, LocalApp, OtlpLog, Part, Plan,
-    RateLimits, SharedLimit, Source, Tokens, Tracing, extensions, keeps_header_case,
+    RateLimits, SharedLimit, Source, Tokens, Tracing, extensions, keeps_header_case, resilience,
 };
 use crate::address::{Bind, Local};
 use crate::defaults::Defaults;
@@ -86,6 +86,8 @@ pub struct Inbound {
     /// Whether the allowed callers of a TCP service may be resources of their own.
     pub has_separate_callers: bool,
     pub revoked_search: RevokedSearch,
+    /// The setting `adaptive_resilience`.
+    pub is_adaptive: bool,
     /// `None` for a sidecar.
     pub linked: Option<Linked>,
 }
@@ -122,6 +124,12 @@ impl Inbound {
     #[must_use]
     pub const fn accepts_ipv6(&self) -> bool {
         self.has_ipv6 || self.bind.is_ipv6()
+    }
+
+    /// Whether Envoy can ask its advisor before a request goes to the application.
+    #[must_use]
+    pub const fn has_admission_filter(&self) -> bool {
+        self.form.has_advisor() && self.linked.is_none()
     }
 
     /// The name of the cluster that gets the allowed calls.
@@ -186,6 +194,7 @@ fn add_listener(
 
     let inbound = Inbound {
         form: listeners.form,
+        is_adaptive: listeners.is_adaptive,
         networks: source_networks::admitted(view, &inbound.service, &app.local),
         extensions: filters.http.clone(),
         connection_filters: filters.of_connections(inbound.protocol),
@@ -226,6 +235,8 @@ fn add_listener(
         inbound.plain_requests = Some(Arc::new(app.clone()));
     }
 
+    let app = LocalApp { resilience: inbound.is_adaptive.then(|| resilience::of_application(&inbound.service)), ..app };
+
     plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), custom_listener));
     plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), custom_cluster));
 }
@@ -235,7 +246,7 @@ fn add_listener(
 fn can_count_plain_requests(inbound: &Inbound, app: &LocalApp) -> bool {
     let has_plain_callers = inbound.is_permissive || !inbound.networks.is_empty();
     let needs_own_cluster = inbound.passes_caller || app.proxy_header.is_some() || app.max_connections.is_some();
-    matches!(inbound.form, ListenerForm::Handshaking | ListenerForm::Lean)
+    matches!(inbound.form, ListenerForm::Handshaking | ListenerForm::Lean | ListenerForm::Advised)
         && inbound.protocol.is_http()
         && has_plain_callers
         && !needs_own_cluster
@@ -517,6 +528,7 @@ fn listener(
         cut: 0,
         has_separate_callers: false,
         revoked_search: RevokedSearch::default(),
+        is_adaptive: false,
         linked: None,
     }
 }

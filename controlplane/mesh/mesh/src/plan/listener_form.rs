@@ -25,6 +25,9 @@ pub enum ListenerForm {
     /// Handshaking listeners that do less for each request: they lack the filter `weft.trial`, do not remove the headers
     /// that Envoy removes anyway, and match many callers with one regular expression.
     Lean,
+    /// Lean listeners that also mark undelivered requests, have TCP keep-alive, and can consult an advisor. The bootstrap
+    /// must have the advisor's cluster.
+    Advised,
     /// The listeners of the built-in proxy: as needed, and reporting.
     BuiltInProxy,
     /// The listeners of a gRPC program that takes the place of a sidecar.
@@ -38,7 +41,7 @@ impl ListenerForm {
     }
 
     /// The form of the Envoys that this version starts.
-    pub const LATEST: Self = Self::Lean;
+    pub const LATEST: Self = Self::Advised;
 
     /// The form with this number, by which the bootstrap configuration of a proxy asks for it. A number that this version
     /// does not know stands for the latest form.
@@ -50,6 +53,7 @@ impl ListenerForm {
             2 => Self::Reporting,
             3 | 4 => Self::Tolerant,
             5 => Self::Handshaking,
+            6 => Self::Lean,
             _ => Self::LATEST,
         }
     }
@@ -57,24 +61,30 @@ impl ListenerForm {
     /// Whether listeners have all properties of [`Self::Tolerant`].
     #[must_use]
     pub const fn is_tolerant(self) -> bool {
-        matches!(self, Self::Tolerant | Self::Handshaking | Self::Lean)
+        matches!(self, Self::Tolerant | Self::Handshaking | Self::Lean | Self::Advised)
     }
 
     /// Whether listeners have all properties of [`Self::Lean`].
     #[must_use]
     pub const fn is_lean(self) -> bool {
-        matches!(self, Self::Lean)
+        matches!(self, Self::Lean | Self::Advised)
+    }
+
+    /// Whether listeners have all properties of [`Self::Advised`].
+    #[must_use]
+    pub const fn has_advisor(self) -> bool {
+        matches!(self, Self::Advised)
     }
 
     /// Whether listeners have a filter for the handshakes of WebSockets. The built-in proxy needs none.
     #[must_use]
     pub const fn has_websocket_filter(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean)
+        matches!(self, Self::Handshaking | Self::Lean | Self::Advised)
     }
 
     /// Whether a listener can accept connections both with and without a header of the PROXY protocol.
     pub(super) const fn has_optional_proxy_header(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::BuiltInProxy)
+        matches!(self, Self::Handshaking | Self::Lean | Self::Advised | Self::BuiltInProxy)
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.
@@ -93,7 +103,7 @@ impl ListenerForm {
     /// those of the hosts outside the mesh.
     #[must_use]
     pub const fn reports_plain_callers(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::BuiltInProxy)
+        matches!(self, Self::Handshaking | Self::Lean | Self::Advised | Self::BuiltInProxy)
     }
 
     /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.

@@ -34,6 +34,7 @@ mod peers;
 mod proxyless;
 mod rate_limits;
 mod remote_targets;
+mod resilience;
 mod server_names;
 mod sidecar;
 mod telemetry;
@@ -84,6 +85,7 @@ pub use peers::{PeerService, TrustBundle};
 pub use proxyless::{GrpcServer, ProxylessPart};
 pub use rate_limits::{CallerKey, Limited, RateLimit, RateLimits, SharedLimit};
 pub use remote_targets::Pings;
+pub use resilience::delivery_mark;
 pub use server_names::ServerNameListener;
 pub(crate) use telemetry::check_tracing;
 pub use telemetry::{Collector, CollectorProtocol, OtlpLog, Tracer, Tracing};
@@ -198,6 +200,8 @@ struct Listeners {
     is_sidecar: bool,
     /// Whether the proxy detects the protocols of upstreams that declare none.
     detects_protocols: bool,
+    /// The setting `adaptive_resilience`.
+    is_adaptive: bool,
 }
 
 /// Plans the configuration of a sidecar or gateway with listeners of this form. `None` if the instance does not exist or

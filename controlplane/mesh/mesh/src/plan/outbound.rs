@@ -11,6 +11,7 @@ use weft_names::stats;
 use weft_state::StateView;
 
 use super::cluster::UpstreamPolicy;
+use super::resilience::AdaptiveProxy;
 use super::{
     ClusterId, ConnectionFilter, ConnectionPool, ExtensionFilterRef, HealthCheck, HealthRequest, Limits, ListenerForm,
     ListenerLimits, Listeners, OtlpLog, OutlierDetection, Part, Plan, ProxyId, RetryBudget, Tracing, detection,
@@ -73,6 +74,8 @@ pub struct RouteTable {
     pub is_for_built_in_proxy: bool,
     pub default_timeout: DefaultTimeout,
     pub retries_connects: bool,
+    /// Whether an undelivered request goes to another instance.
+    pub redelivers: bool,
     /// Whether the table turns off the filters of a uniform listener that it does not use.
     pub skips_unused_filters: bool,
     pub routing: Arc<Routing>,
@@ -288,6 +291,7 @@ pub(super) fn prepare_chain(
     if Defaults::of(view).are_consuls() && routing.targets.values().all(|to| to.failover.is_empty()) {
         policy.outliers.max_ejection_percent.get_or_insert(CONSUL_EJECTION_PERCENT);
     }
+    policy.adaptive = AdaptiveProxy::of(listeners);
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);
     // The filters of the user's own listener may have the names of weft's. An extension may turn a request into a
@@ -299,6 +303,7 @@ pub(super) fn prepare_chain(
         is_for_built_in_proxy: listeners.form == ListenerForm::BuiltInProxy,
         default_timeout: DefaultTimeout::of(view),
         retries_connects: crate::settings::retries_connects(view),
+        redelivers: listeners.is_adaptive,
         skips_unused_filters: listeners.form.is_uniform() && !has_custom_listener && filters.http.is_empty(),
         routing,
         customization,
@@ -511,5 +516,6 @@ pub(super) fn policy(config: &Opaque<'_>, notices: &mut Vec<Notice>) -> Upstream
         is_customized: false,
         source: None,
         remote: BTreeMap::new(),
+        adaptive: None,
     }
 }

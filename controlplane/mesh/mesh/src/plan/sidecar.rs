@@ -53,6 +53,7 @@ pub(super) fn listeners(
         extensions: filters::of_sidecar(plan, mesh, view, &service, effective, form),
         raised: ListenerLimits::raised(&effective.config),
         is_sidecar: true,
+        is_adaptive: super::resilience::is_on(view, &effective.config),
         detects_protocols: form == ListenerForm::BuiltInProxy && detection::is_on(view, &effective.config),
     }
 }

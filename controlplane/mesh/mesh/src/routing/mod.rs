@@ -97,6 +97,15 @@ impl Route {
 }
 
 impl Routing {
+    /// The failover targets of each target that has some.
+    #[must_use]
+    pub fn failover_targets(&self) -> BTreeMap<Target, Vec<Target>> {
+        let with_failover = self.targets.iter().filter(|(_, destination)| !destination.failover.is_empty());
+        let standbys =
+            |destination: &Destination| destination.failover.iter().map(|(standby, _)| standby.clone()).collect();
+        with_failover.map(|(target, destination)| (target.clone(), standbys(destination))).collect()
+    }
+
     /// The targets of the routes and their failover targets, possibly with duplicates.
     pub fn all_targets(&self) -> impl Iterator<Item = &Target> {
         let failover = self.targets.values().flat_map(|destination| &destination.failover);

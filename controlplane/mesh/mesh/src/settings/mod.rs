@@ -29,6 +29,8 @@ pub struct Settings {
     pub retries_connects: bool,
     /// Whether Envoy has counters for each gRPC method.
     pub counts_grpc_methods: bool,
+    /// Whether Envoy is told to use TCP keep-alive on accepted connections, as the built-in proxy always does.
+    pub probes_clients: bool,
     pub notices: Vec<Notice>,
     /// The notices about settings with which no handshake between proxies can succeed.
     pub handshake_faults: Vec<Notice>,
@@ -48,6 +50,7 @@ impl Settings {
         }
         // The built-in proxy ignores this option, so the setting need not change its listeners.
         settings.counts_grpc_methods |= form == ListenerForm::BuiltInProxy;
+        settings.probes_clients = form.has_advisor();
         settings
     }
 }
@@ -96,6 +99,7 @@ pub fn settings(view: &StateView<'_>) -> Settings {
     Settings {
         retries_connects: retries_connects(view),
         counts_grpc_methods: view.resolve(&GRPC_METHOD_METRICS).value,
+        probes_clients: false,
         incoming,
         outgoing,
         http: HttpRules::read(&mesh),

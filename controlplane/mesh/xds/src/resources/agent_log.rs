@@ -1,15 +1,15 @@
 //! The access logs that proxies send to their agent: refused calls, and all requests while a proxy is tapped. A request
-//! that is allowed passes none of their filters.
+//! that is allowed passes none of their filters. Envoy also sends its advisor a sample of response times.
 
 use weft_mesh::plan::ListenerForm;
 use weft_names::outside;
 use weft_proto::envoy::access_log_entry::{AccessLogType, HttpAccessLogEntry};
 use weft_proto::envoy::accesslog::access_log_filter::FilterSpecifier;
 use weft_proto::envoy::accesslog::{
-    AccessLog, AccessLogFilter, AndFilter, ExtensionFilter, GrpcStatusFilter, LogTypeFilter, RuntimeFilter, access_log,
-    extension_filter, grpc_status_filter,
+    AccessLog, AccessLogFilter, AndFilter, ComparisonFilter, DurationFilter, ExtensionFilter, GrpcStatusFilter,
+    LogTypeFilter, RuntimeFilter, access_log, comparison_filter, extension_filter, grpc_status_filter,
 };
-use weft_proto::envoy::core::ApiVersion;
+use weft_proto::envoy::core::{ApiVersion, RuntimeUInt32};
 use weft_proto::envoy::extension::access_log_expression::ExpressionFilter;
 use weft_proto::envoy::extension::grpc_access_log::{
     CommonGrpcAccessLogConfig, HttpGrpcAccessLogConfig, TcpGrpcAccessLogConfig,
@@ -17,10 +17,12 @@ use weft_proto::envoy::extension::grpc_access_log::{
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::TcpAccessLogOptions;
 use weft_proto::envoy::kind::FractionalPercent;
+use weft_proto::envoy::kind::fractional_percent::DenominatorType;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::{Any, any};
+use weft_resilience::wire::{ADVISOR_CLUSTER, OUTBOUND_LOG, SLOW_LOG, SLOW_MS};
 
-use super::common::{AGENT, grpc_service, millis};
+use super::common::{AGENT, grpc_service, millis, uint};
 use super::filter::rbac;
 use super::runtime;
 
@@ -57,6 +59,34 @@ pub(super) fn refused_requests(form: ListenerForm) -> AccessLog {
     let filters = vec![if form.reports() { is_forbidden() } else { switch("weft.refusals") }, is_denied()];
     let filter = AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) };
     of_requests(REFUSALS, form, filter)
+}
+
+/// Sends the advisor the share of the outbound requests that it asks for.
+pub(super) fn outbound_times() -> AccessLog {
+    to_advisor(OUTBOUND_LOG, sample(OUTBOUND_LOG, DenominatorType::Million))
+}
+
+/// The same for the inbound requests that were slow.
+pub(super) fn slow_requests() -> AccessLog {
+    let value = Some(RuntimeUInt32 { default_value: SLOW_MS, runtime_key: "weft.slow_ms".to_owned() });
+    let comparison = Some(ComparisonFilter { op: comparison_filter::Op::Ge.into(), value });
+    let is_slow =
+        AccessLogFilter { filter_specifier: Some(FilterSpecifier::DurationFilter(DurationFilter { comparison })) };
+
+    let filters = vec![is_slow, sample(SLOW_LOG, DenominatorType::Million)];
+    to_advisor(SLOW_LOG, AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) })
+}
+
+fn to_advisor(name: &str, filter: AccessLogFilter) -> AccessLog {
+    let common = CommonGrpcAccessLogConfig {
+        grpc_service: Some(grpc_service(ADVISOR_CLUSTER.to_owned())),
+        // Each entry is sent immediately. With the size 0, Envoy would keep all entries while the advisor does not read.
+        buffer_size_bytes: Some(uint(1)),
+        buffer_flush_interval: Some(millis(60_000)),
+        ..to_agent(name)
+    };
+    let config = HttpGrpcAccessLogConfig { common_config: Some(common), ..HttpGrpcAccessLogConfig::default() };
+    log("envoy.access_loggers.http_grpc", any(&config), filter)
 }
 
 /// Selects the responses with status 403, or its counterpart in gRPC. This is cheaper than an expression.
@@ -133,7 +163,7 @@ pub(super) fn is_denied() -> AccessLogFilter {
     expression("response.code_details.startsWith('rbac_access_denied')")
 }
 
-fn expression(expression: &str) -> AccessLogFilter {
+pub(super) fn expression(expression: &str) -> AccessLogFilter {
     let config = any(&ExpressionFilter { expression: expression.to_owned(), ..ExpressionFilter::default() });
     let filter = ExtensionFilter {
         name: "envoy.access_loggers.extension_filters.cel".to_owned(),
@@ -144,9 +174,13 @@ fn expression(expression: &str) -> AccessLogFilter {
 
 /// Selects the percentage of requests that the runtime layer has under this key; 0 by default.
 pub(super) fn switch(key: &str) -> AccessLogFilter {
+    sample(key, DenominatorType::Hundred)
+}
+
+fn sample(key: &str, denominator: DenominatorType) -> AccessLogFilter {
     let filter = RuntimeFilter {
         runtime_key: key.to_owned(),
-        percent_sampled: Some(FractionalPercent::default()),
+        percent_sampled: Some(FractionalPercent { numerator: 0, denominator: denominator.into() }),
         use_independent_randomness: true,
     };
     AccessLogFilter { filter_specifier: Some(FilterSpecifier::RuntimeFilter(filter)) }

@@ -24,7 +24,7 @@ use weft_proto::envoy::extension::proxy_protocol::ProxyProtocolUpstreamTransport
 use weft_proto::envoy::extension::raw_buffer::RawBuffer;
 use weft_proto::envoy::listener::Filter;
 
-use super::cluster::local;
+use super::cluster::{local, with_policy};
 use super::common::{marked, uint};
 use super::filter::set_filter_state;
 use crate::set::Resource;
@@ -38,7 +38,8 @@ const IPV6_MINHOPCOUNT: (i64, i64) = (41, 73);
 
 /// The cluster for a port of the application.
 pub(super) fn cluster(app: &LocalApp) -> Resource {
-    Resource::of(&with_source(&names::local_app(&app.port), app))
+    let cluster = with_source(&names::local_app(&app.port), app);
+    Resource::of(&Cluster { metadata: with_policy(cluster.metadata, app.resilience.as_ref()), ..cluster })
 }
 
 /// The cluster for the application behind an exposed path.

@@ -30,9 +30,10 @@ use weft_proto::envoy::extension::upstream_http::http_protocol_options::{Explici
 use weft_proto::envoy::kind::{CodecClientType, Int64Range, Percent};
 use weft_proto::google::protobuf::{Duration, Struct, UInt64Value, Value, value};
 use weft_proto::{Any, PINGS_METADATA, any};
+use weft_resilience::wire::{ClusterPolicy, METADATA, METADATA_KEY};
 
 use super::common::{ads, boolean, http1_protocol_options, local_address, millis, uint};
-use super::{application, endpoint, tls};
+use super::{application, endpoint, marks, tls};
 use crate::set::Resource;
 
 /// The connections to the local application. Many applications close connections that were idle for some seconds; a
@@ -185,6 +186,8 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
     let mut cluster = Cluster {
         connect_timeout: Some(millis(5000)),
         circuit_breakers: Some(circuit_breakers(&Limits::default(), RetryBudget::default())),
+        // The application's own keep-alive ends at the proxy, so a firewall would forget its idle connections.
+        upstream_connection_options: Some(connection_options(&ConnectionPool::default())),
         name: name.clone(),
         ..Cluster::default()
     };
@@ -206,7 +209,6 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
             let pool = ConnectionPool::default();
             cluster.load_assignment = Some(endpoint::single(&name, to.listener));
             cluster.typed_extension_protocol_options = protocol_options(to.protocol, to.keeps_header_case, &pool);
-            cluster.upstream_connection_options = Some(connection_options(&pool));
         }
         Passthrough::Loopback(port) => {
             cluster.load_assignment = Some(endpoint::single(&name, ([127, 0, 0, 1], *port).into()));
@@ -326,17 +328,28 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
         health_checks: spec.health_check.iter().map(|check| health_check(check, spec)).collect(),
         common_lb_config: Some(common_lb_config(spec.panic_percent)),
         upstream_connection_options: Some(connection_options(&spec.pool)),
-        typed_extension_protocol_options: protocol_options_with_pings(
+        typed_extension_protocol_options: http_options(
             spec.protocol,
             spec.keeps_header_case,
             &spec.pool,
             spec.pings,
+            spec.outliers.ignores_shed,
         ),
-        metadata,
+        metadata: with_policy(metadata, spec.resilience.as_ref()),
         transport_socket,
         name,
         ..Cluster::default()
     }
+}
+
+/// Adds a cluster's policy to its metadata, where the built-in proxy and Envoy's advisor read it.
+pub(super) fn with_policy(mut metadata: Option<Metadata>, policy: Option<&ClusterPolicy>) -> Option<Metadata> {
+    if let Some(policy) = policy {
+        let json = Value { kind: Some(value::Kind::StringValue(weft_codec::json::value(policy).to_string())) };
+        let fields = [(METADATA_KEY.to_owned(), json)].into();
+        metadata.get_or_insert_default().filter_metadata.insert(METADATA.to_owned(), Struct { fields });
+    }
+    metadata
 }
 
 fn common_lb_config(panic_percent: u32) -> CommonLbConfig {
@@ -446,7 +459,7 @@ pub(super) fn protocol_options(
     keeps_header_case: bool,
     pool: &ConnectionPool,
 ) -> HashMap<String, Any> {
-    protocol_options_with_pings(protocol, keeps_header_case, pool, None)
+    http_options(protocol, keeps_header_case, pool, None, false)
 }
 
 /// The pings of a cluster without HTTP/2 options. The built-in proxy also uses HTTP/2 for such a cluster if the endpoint
@@ -459,11 +472,12 @@ fn built_in_proxy_pings(pings: Pings) -> Metadata {
 }
 
 /// The HTTP options of a cluster: its HTTP version, the limits of its connections, and HTTP/2 pings. Empty for TCP.
-fn protocol_options_with_pings(
+fn http_options(
     protocol: Protocol,
     keeps_header_case: bool,
     pool: &ConnectionPool,
     pings: Option<Pings>,
+    ignores_shed: bool,
 ) -> HashMap<String, Any> {
     let config = match protocol {
         Protocol::Tcp => return HashMap::new(),
@@ -490,6 +504,7 @@ fn protocol_options_with_pings(
         upstream_protocol_options: Some(UpstreamProtocolOptions::ExplicitHttpConfig(ExplicitHttpConfig {
             protocol_config: Some(config),
         })),
+        outlier_detection: ignores_shed.then(marks::errors_without_shed),
         ..HttpProtocolOptions::default()
     };
     HashMap::from([("envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(), any(&options))])

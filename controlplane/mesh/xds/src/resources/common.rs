@@ -6,6 +6,7 @@ use std::time::Duration as StdDuration;
 use weft_mesh::address::{Bind, Local};
 use weft_mesh::text::{Form, Text};
 use weft_proto::any;
+use weft_proto::envoy::core::RuntimeFractionalPercent;
 use weft_proto::envoy::core::grpc_service::{EnvoyGrpc, TargetSpecifier};
 use weft_proto::envoy::core::http1_protocol_options::HeaderKeyFormat;
 use weft_proto::envoy::core::http1_protocol_options::header_key_format::HeaderFormat;
@@ -18,6 +19,8 @@ use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::kind::fractional_percent::DenominatorType;
 use weft_proto::envoy::listener::AdditionalAddress;
 use weft_proto::envoy::matcher::{RegexMatcher, StringMatcher, string_matcher};
+use weft_proto::envoy::route::HeaderMatcher;
+use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::google::protobuf::{BoolValue, Duration, UInt32Value};
 
 /// The number of instances to which Envoy tries to connect, as the built-in proxy does. A mesh gateway always tries them, because
@@ -152,4 +155,14 @@ fn pipe(path: &str, mode: u32) -> Address {
 /// Metadata with a key that tells the built-in proxy something.
 pub(super) fn marked(key: &str) -> Metadata {
     Metadata { filter_metadata: [(key.into(), Default::default())].into(), ..Metadata::default() }
+}
+
+pub(super) fn header(name: &str, specifier: HeaderMatchSpecifier) -> HeaderMatcher {
+    HeaderMatcher { name: name.to_owned(), header_match_specifier: Some(specifier), ..HeaderMatcher::default() }
+}
+
+/// The percentage that Envoy's runtime has under a key.
+pub(super) fn runtime_percent(runtime_key: String, default: u32) -> RuntimeFractionalPercent {
+    let default_value = Some(FractionalPercent { numerator: default, ..FractionalPercent::default() });
+    RuntimeFractionalPercent { default_value, runtime_key }
 }

@@ -6,14 +6,14 @@ use ipnet::IpNet;
 use weft_mesh::address::Bind;
 use weft_mesh::authz::Authorization;
 use weft_mesh::names;
-use weft_mesh::plan::{ExposedPort, Inbound, ListenerForm, Outbound, ServerNameListener};
+use weft_mesh::plan::{ConnectionPool, ExposedPort, Inbound, ListenerForm, Outbound, ServerNameListener};
 use weft_mesh::settings::Settings;
 use weft_names::caller_address::{CALLED_PORT_METADATA, ONLY_REDIRECTED_METADATA};
 use weft_names::detection;
 use weft_names::patterns::MESH_SERVER_NAME;
 use weft_proto::any;
 use weft_proto::envoy::accesslog::AccessLog;
-use weft_proto::envoy::core::{CidrRange, Metadata, TrafficDirection, TransportSocket};
+use weft_proto::envoy::core::{CidrRange, Metadata, TcpKeepalive, TrafficDirection};
 use weft_proto::envoy::extension::network_inputs::{DestinationPortInput, ServerNameInput, TransportProtocolInput};
 use weft_proto::envoy::filter::listener::original_dst::OriginalDst;
 use weft_proto::envoy::filter::listener::tls_inspector::TlsInspector;
@@ -24,7 +24,7 @@ use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
 use super::common::{bind_address, marked, millis, uint, with_ipv6};
 use super::matcher::{self, select};
-use super::{access_log, agent_log, filter, source_networks, tls};
+use super::{access_log, agent_log, cluster, filter, source_networks, tls};
 use crate::set::Resource;
 
 /// How long a client may send nothing before its connection counts as one without TLS.
@@ -36,7 +36,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
         traffic_direction: TrafficDirection::Inbound.into(),
         filter_chains: vec![chain],
         additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
-        ..listener(name, &inbound.bind, inbound.balance, Vec::new(), None)
+        ..listener(name, &inbound.bind, inbound.balance, Vec::new(), settings)
     };
     let has_networks = !inbound.networks.is_empty() && matches!(inbound.bind, Bind::Tcp { .. });
     let needs_called_port =
@@ -166,6 +166,7 @@ pub(super) fn by_server_name(spec: &ServerNameListener, trust_domain: &str, sett
         traffic_direction: TrafficDirection::Outbound.into(),
         listener_filters: vec![tls_inspector()],
         filter_chains: chains.collect(),
+        tcp_keepalive: client_keepalive(&spec.bind, settings),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     })
@@ -177,7 +178,7 @@ pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Setti
     let filters = filter::outbound(outbound, trust_domain, settings);
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Outbound.into(),
-        ..listener(&name, &outbound.bind, outbound.balance, filters, None)
+        ..listener(&name, &outbound.bind, outbound.balance, filters, settings)
     };
     listener.access_log = access_log::of_listener(settings.access_log.as_ref());
 
@@ -204,7 +205,7 @@ pub(super) fn detecting() -> Metadata {
 pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) -> Resource {
     let mut listener = Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
-        ..listener(name, &exposed.bind, false, filter::exposed(name, exposed, settings), None)
+        ..listener(name, &exposed.bind, false, filter::exposed(name, exposed, settings), settings)
     };
 
     // Accept connections only from these sources and from loopback addresses.
@@ -224,13 +225,20 @@ pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) ->
     Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
 }
 
-fn listener(name: &str, bind: &Bind, balance: bool, filters: Vec<Filter>, socket: Option<TransportSocket>) -> Listener {
+fn listener(name: &str, bind: &Bind, balance: bool, filters: Vec<Filter>, settings: &Settings) -> Listener {
     let exact = ConnectionBalanceConfig { balance_type: Some(BalanceType::ExactBalance(ExactBalance {})) };
     Listener {
         name: name.to_owned(),
         address: Some(bind_address(bind)),
-        filter_chains: vec![FilterChain { filters, transport_socket: socket, ..FilterChain::default() }],
+        filter_chains: vec![FilterChain { filters, ..FilterChain::default() }],
         connection_balance_config: balance.then_some(exact),
+        tcp_keepalive: client_keepalive(bind, settings),
         ..Listener::default()
     }
+}
+
+/// Ends the connection of a client whose machine has vanished, so that the application releases its locks.
+pub(super) fn client_keepalive(bind: &Bind, settings: &Settings) -> Option<TcpKeepalive> {
+    let has_remote_clients = matches!(bind, Bind::Tcp { ip, .. } if !ip.is_loopback());
+    (settings.probes_clients && has_remote_clients).then(|| cluster::keepalive(&ConnectionPool::default()))
 }

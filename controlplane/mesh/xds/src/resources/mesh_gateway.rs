@@ -13,7 +13,7 @@ use weft_proto::{Any, any};
 use super::common::CONNECT_ATTEMPTS;
 use super::common::{bind_address, uint};
 use super::filter::connection;
-use super::listener::tls_inspector;
+use super::listener::{client_keepalive, tls_inspector};
 use super::{access_log, cluster, endpoint};
 use crate::set::Resource;
 
@@ -32,6 +32,7 @@ pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resou
         address: Some(bind_address(&spec.bind)),
         listener_filters: vec![tls_inspector()],
         filter_chains: chains.collect(),
+        tcp_keepalive: client_keepalive(&spec.bind, settings),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     })

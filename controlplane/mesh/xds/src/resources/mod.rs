@@ -25,6 +25,7 @@ mod gateway;
 mod group;
 mod json;
 mod listener;
+mod marks;
 mod matcher;
 mod mesh_gateway;
 mod on_demand;

@@ -126,6 +126,7 @@ fn group(
         protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
         routes,
         clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
+        failover_targets: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().failover_targets).collect(),
         tokens: TokenRequirement::of_rule(listener, rule),
         sources: rule.sources(),
         body_limit: rule.body_limit(),

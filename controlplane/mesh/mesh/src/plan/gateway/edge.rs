@@ -91,6 +91,7 @@ impl<'a> Edge<'a> {
             raised: ListenerLimits::default(),
             is_sidecar: false,
             detects_protocols: false,
+            is_adaptive: gateway.is_adaptive(view),
         };
 
         Self {
@@ -219,6 +220,7 @@ impl<'a> Edge<'a> {
             has_shared_limit,
             is_for_built_in_proxy,
             default_timeout: DefaultTimeout::of(self.view),
+            redelivers: self.listeners.is_adaptive,
             retries_connects: crate::settings::retries_connects(self.view),
             client_address: self.client_address,
             ..host
@@ -334,6 +336,7 @@ impl Upstream {
             group.protocol = table.protocol;
             group.hosts.insert(hosts::ANY.to_owned());
             group.routes.clone_from(&table.routing.routes);
+            group.failover_targets = table.routing.failover_targets();
             group.clusters =
                 table.routing.targets.keys().map(|target| (target.clone(), table.cluster(target))).collect();
         }

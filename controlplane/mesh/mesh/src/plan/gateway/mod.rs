@@ -99,6 +99,10 @@ pub(super) fn add(
 }
 
 impl Gateway<'_> {
+    fn is_adaptive(&self, view: &StateView<'_>) -> bool {
+        super::resilience::is_on(view, &self.config)
+    }
+
     fn dns_discovery(&self, plan: &mut Plan, view: &StateView<'_>) -> DnsDiscovery {
         let config = Opaque::new(&self.about, [&self.config]);
         let text = config.text("envoy_dns_discovery_type", &mut plan.notices).unwrap_or_default();

@@ -191,6 +191,8 @@ pub struct VirtualHost {
     pub is_for_built_in_proxy: bool,
     pub default_timeout: DefaultTimeout,
     pub retries_connects: bool,
+    /// Whether an undelivered request goes to another instance.
+    pub redelivers: bool,
     pub client_address: ClientAddress,
     /// The routes in matching order.
     pub groups: Vec<RouteGroup>,
@@ -202,6 +204,7 @@ pub struct RouteGroup {
     pub protocol: Protocol,
     pub routes: Vec<Route>,
     pub clusters: BTreeMap<Target, ClusterId>,
+    pub failover_targets: BTreeMap<Target, Vec<Target>>,
     /// The requirements that a request has to meet, all of them.
     pub tokens: Vec<TokenRequirement>,
     /// The clients that may use the routes.
@@ -263,6 +266,7 @@ pub struct LinkedCluster {
     pub keeps_header_case: bool,
     pub tls: Option<Origination>,
     pub dns: DnsDiscovery,
+    pub resilience: Option<weft_resilience::wire::ClusterPolicy>,
 }
 
 /// How a gateway uses the addresses of a host name: `envoy_dns_discovery_type`.
@@ -348,6 +352,7 @@ impl RouteGroup {
             protocol: Protocol::Http,
             routes,
             clusters: BTreeMap::new(),
+            failover_targets: BTreeMap::new(),
             tokens: Vec::new(),
             sources: SourceRule::default(),
             body_limit: None,

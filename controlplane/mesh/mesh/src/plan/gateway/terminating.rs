@@ -151,6 +151,7 @@ impl Planner<'_> {
             connection_filters: filters.of_connections(inbound.protocol),
             extensions: filters.http,
             logs: filters.logs,
+            is_adaptive: self.gateway.is_adaptive(self.view),
             ..inbound
         };
         Ok((inbound, max_connections))
@@ -206,6 +207,7 @@ impl Planner<'_> {
                 keeps_header_case: chain.keeps_header_case,
                 tls: tls.clone(),
                 dns: self.dns,
+                resilience: chain.is_adaptive.then(|| crate::plan::resilience::of_linked(&chain.service, balance)),
             })));
             self.chains.push(chain);
         }

@@ -73,6 +73,7 @@ pub(super) fn plan(
         is_for_built_in_proxy: false,
         default_timeout: Default::default(),
         retries_connects: false,
+        redelivers: false,
         skips_unused_filters: false,
         routing,
         customization,

@@ -1,7 +1,7 @@
 //! The HTTP connection manager of public listeners and of upstreams.
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionKind, Inbound, ListenerForm, Outbound};
+use weft_mesh::plan::{EdgeHttp, ExposedPort, ExtensionKind, Inbound, ListenerForm, Outbound, delivery_mark};
 use weft_mesh::settings::{EscapedSlashes, HttpRules, Settings, Underscores};
 use weft_model::config_entry::Protocol;
 use weft_proto::envoy::accesslog::AccessLog;
@@ -12,7 +12,9 @@ use weft_proto::envoy::filter::network::http_connection_manager::http_connection
     CodecType, ForwardClientCertDetails, PathWithEscapedSlashesAction, RouteSpecifier, ServerHeaderTransformation,
     SetCurrentClientCertDetails, Tracing, UpgradeConfig,
 };
-use weft_proto::envoy::filter::network::http_connection_manager::{HttpConnectionManager, HttpFilter, Rds};
+use weft_proto::envoy::filter::network::http_connection_manager::{
+    HttpConnectionManager, HttpFilter, LocalReplyConfig, Rds,
+};
 use weft_proto::envoy::matcher::StringMatcher;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
@@ -21,7 +23,7 @@ use weft_proto::{Any, any};
 use super::{Listener, http_filters, inbound_stat_prefix, rule};
 use crate::resources::common::{ads, boolean, http1_protocol_options, millis, uint};
 use crate::resources::spans::{self, Place};
-use crate::resources::{access_log, agent_log, otlp_log};
+use crate::resources::{access_log, agent_log, marks, otlp_log};
 
 pub(super) const NAME: &str = "envoy.filters.network.http_connection_manager";
 
@@ -80,9 +82,18 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
         merge_slashes: rules.merge_slashes,
         path_with_escaped_slashes_action: escaped_slashes(rules.escaped_slashes).into(),
         early_header_mutation_extensions: vec![drop_inbound_headers(spec)],
-        local_reply_config: spec.form.reports().then(rule::in_replies),
+        local_reply_config: spec.form.reports().then(|| local_replies(spec)),
         ..client_certificate(rules, common(Listener::Inbound(spec), name, settings))
     })
+}
+
+/// The headers with which a public listener explains its own replies.
+fn local_replies(spec: &Inbound) -> LocalReplyConfig {
+    let mut config = rule::in_replies();
+    if spec.form.has_advisor() {
+        config.mappers.extend(marks::in_replies(&delivery_mark(&spec.service)));
+    }
+    config
 }
 
 /// The HTTP connection manager of an upstream's listener.
@@ -137,6 +148,7 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
     let websocket = UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() };
     let mut access_log = access_log::of_filter(settings.access_log.as_ref());
     access_log.extend(access_logs_to_agent(&listener));
+    access_log.extend(access_log_to_advisor(&listener));
     access_log.extend(access_logs_of_user(&listener));
 
     HttpConnectionManager {
@@ -186,6 +198,16 @@ fn access_logs_to_agent(listener: &Listener<'_>) -> Vec<AccessLog> {
         Listener::Outbound(spec) if spec.form != ListenerForm::AsNeeded => vec![agent_log::tap(spec.form)],
         Listener::Edge(spec) if spec.form.reports() => vec![agent_log::tap(spec.form)],
         Listener::Inbound(_) | Listener::Outbound(_) | Listener::Exposed(_) | Listener::Edge(_) => Vec::new(),
+    }
+}
+
+fn access_log_to_advisor(listener: &Listener<'_>) -> Option<AccessLog> {
+    match listener {
+        Listener::Inbound(spec) if spec.has_admission_filter() => Some(agent_log::slow_requests()),
+        Listener::Inbound(Inbound { form, .. })
+        | Listener::Outbound(Outbound { form, .. })
+        | Listener::Edge(EdgeHttp { form, .. }) => form.has_advisor().then(agent_log::outbound_times),
+        Listener::Exposed(_) => None,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The filters of Envoy listeners, one per file. HTTP filters also have a row in [`BEFORE_EXTENSIONS`] or
 //! [`after_extensions`], in the order in which they process requests.
 
+pub(super) mod admission;
 pub(super) mod body_limit;
 pub(super) mod connection;
 pub(super) mod denied;
@@ -113,7 +114,7 @@ pub(super) fn protects(filter: &HttpFilter) -> bool {
 }
 
 /// The HTTP filters after the extensions of the user, in order. The router must be the last filter.
-fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 8] {
+fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 9] {
     let grpc_stats: Configure = if counts_grpc_methods { grpc_stats::by_method } else { grpc_stats::by_cluster };
     [
         (websocket::NAME, websocket::config),
@@ -123,6 +124,7 @@ fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 8]
         (fault::NAME, fault::config),
         (grpc_http1_bridge::NAME, grpc_http1_bridge::config),
         (grpc_stats::NAME, grpc_stats),
+        (admission::NAME, admission::config),
         (router::NAME, router::config),
     ]
 }
@@ -224,8 +226,9 @@ fn http_filters(listener: &Listener<'_>, settings: &Settings) -> Vec<HttpFilter>
             }),
         };
         // Routes of a gateway turn these filters on, so that they, and settings which Envoy rejects, affect no other route.
-        let disabled =
+        let is_of_routes =
             matches!(listener, Listener::Edge(_)) && (*name == jwt_authn::NAME || grpc_web::FILTERS.contains(name));
+        let disabled = is_of_routes || *name == admission::NAME;
         Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
     let first = BEFORE_EXTENSIONS.iter();

@@ -18,7 +18,7 @@ use weft_proto::{Any, any};
 use super::{
     ext_authz, fault, grpc_http1_bridge, grpc_stats, jwt_authn, local_ratelimit, ratelimit, rbac, rule, websocket,
 };
-use crate::resources::common::pattern;
+use crate::resources::common::{header, pattern};
 
 /// The most callers, or routes of an upstream, that get a copy each. Envoy tries routes one by one, so many copies would
 /// cost more than they save.
@@ -112,10 +112,6 @@ fn narrowed(mut route: Route, conditions: Vec<HeaderMatcher>, unused: &[&str]) -
     route.r#match.get_or_insert_default().headers.splice(..0, conditions);
     route.typed_per_filter_config.extend(unused.iter().copied().map(disabled));
     route
-}
-
-fn header(name: &str, specifier: HeaderMatchSpecifier) -> HeaderMatcher {
-    HeaderMatcher { name: name.to_owned(), header_match_specifier: Some(specifier), ..HeaderMatcher::default() }
 }
 
 fn disabled(name: &str) -> (String, Any) {

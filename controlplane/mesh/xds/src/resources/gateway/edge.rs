@@ -10,7 +10,7 @@ use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listene
 
 use super::source_ranges;
 use crate::resources::common::{bind_address, marked};
-use crate::resources::listener::tls_inspector;
+use crate::resources::listener::{client_keepalive, tls_inspector};
 use crate::resources::{access_log, filter, tls};
 use crate::set::Resource;
 
@@ -51,6 +51,7 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         listener_filters: proxy_protocol(spec).into_iter().chain(has_server_names.then(tls_inspector)).collect(),
         metadata: marks_optional_header.then(|| marked(OPTIONAL_PROXY_HEADER)),
         filter_chains,
+        tcp_keepalive: client_keepalive(&spec.bind, settings),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
         ..Listener::default()
     }));

@@ -36,13 +36,18 @@ impl EncodedHosts {
     pub(in crate::resources) fn table(&self, table: &EdgeRoutes, trust_domain: &str) -> Resource {
         let name = Resource::of(&RouteConfiguration { name: table.name.clone(), ..RouteConfiguration::default() });
         let mut rest: Vec<_> = table.hosts.iter().map(|host| self.0.lock().get(host, trust_domain)).collect();
+
+        // Clients outside the mesh do not learn the names of its services and rules.
+        let mut response_headers_to_remove = vec![agent_log::RULE_HEADER.to_owned()];
+        if table.hosts.iter().any(|SharedHost(host)| host.redelivers) {
+            response_headers_to_remove.extend(crate::resources::marks::removed());
+        }
         rest.push(Arc::new(Resource::of(&RouteConfiguration {
             // A load balancer in front of the gateway may have another port than the listener.
             ignore_port_in_host_matching: true,
             // Envoy removes these from all requests, because the listeners count no address as internal.
             internal_only_headers: table.reserved_headers.iter().cloned().collect(),
-            // Clients outside the mesh do not learn the names of its services and rules.
-            response_headers_to_remove: vec![agent_log::RULE_HEADER.to_owned()],
+            response_headers_to_remove,
             ..RouteConfiguration::default()
         })));
         name.merged(&rest)
@@ -104,6 +109,8 @@ fn of_group(
         is_for_built_in_proxy: host.is_for_built_in_proxy,
         default_timeout: host.default_timeout,
         retries_connects: host.retries_connects,
+        redelivers: host.redelivers,
+        failover_targets: &group.failover_targets,
         name: &name,
     };
 

@@ -11,9 +11,11 @@ use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
 use weft_state::StateView;
 
-use crate::resources::cluster::{balancer, by_name, circuit_breakers, keepalive, outlier_detection, protocol_options};
+use crate::resources::cluster::{
+    balancer, by_name, circuit_breakers, keepalive, outlier_detection, protocol_options, with_policy,
+};
 use crate::resources::common::{ads, bind_address, millis};
-use crate::resources::listener::{inbound_chain, inbound_logs, tls_inspector};
+use crate::resources::listener::{client_keepalive, inbound_chain, inbound_logs, tls_inspector};
 use crate::resources::{Built, callers, endpoint, route, tls, transparent};
 use crate::set::Resource;
 
@@ -62,6 +64,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         traffic_direction: TrafficDirection::Inbound.into(),
         listener_filters: vec![tls_inspector()],
         filter_chains: chains,
+        tcp_keepalive: client_keepalive(&spec.bind, &settings),
         // A chain without filters closes its connections. With it, a gateway without services passes its health check.
         default_filter_chain: Some(FilterChain::default()),
         access_log: inbound_logs(spec.chains.iter().any(|chain| chain.form.reports()), &settings),
@@ -94,6 +97,7 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
         connect_timeout: Some(millis(spec.connect_timeout_ms)),
         lb_policy: lb_policy.into(),
         lb_config,
+        metadata: with_policy(None, spec.resilience.as_ref()),
         circuit_breakers: Some(circuit_breakers(&limits, RetryBudget::default())),
         outlier_detection: Some(outlier_detection(&weft_mesh::plan::OutlierDetection::default())),
         upstream_connection_options: Some(UpstreamConnectionOptions {

@@ -1,5 +1,8 @@
 //! The action of a route: clusters, rewrites, header changes, timeouts, retries and hash policies.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use weft_mesh::plan::delivery_mark;
 use weft_mesh::routing::{
     self, DefaultTimeout, Forward, HashPolicy, Hashed, HeaderEdits, Leg, Mirror, Redirect, RedirectPath, Retries,
     Rewrite, Route as Spec, Timeouts,
@@ -23,11 +26,13 @@ use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpeci
 use weft_proto::envoy::route::{
     DirectResponseAction, HedgePolicy, RedirectAction, RetryPolicy, Route, RouteAction, WeightedCluster,
 };
+use weft_resilience::wire::{REDELIVERIES_MAX, retries_key};
 
 use super::draw::Draw;
 use super::{criteria, deadlines};
-use crate::resources::common::{CONNECT_ATTEMPTS, boolean, millis, regex, uint};
+use crate::resources::common::{CONNECT_ATTEMPTS, boolean, millis, regex, runtime_percent, uint};
 use crate::resources::filter::fault;
+use crate::resources::marks;
 
 /// The methods that may be repeated (RFC 9110, 9.2.2).
 const IDEMPOTENT: [&str; 5] = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
@@ -35,14 +40,40 @@ const IDEMPOTENT: [&str; 5] = ["GET", "HEAD", "OPTIONS", "PUT", "DELETE"];
 /// How often a retry selects another endpoint if it gets one that the request was sent to before.
 const RESELECT_MAX: i64 = 5;
 
+/// The same for an undelivered request. An instance that is down has the fewest active requests, so Envoy often draws it.
+const REDELIVERY_RESELECT_MAX: i64 = 20;
+
+/// The first and the longest pause before an undelivered request is sent again.
+const REDELIVERY_PAUSE_MS: u64 = 5;
+const REDELIVERY_PAUSE_MAX_MS: u64 = 50;
+
 /// The clusters to which routes send requests.
 pub(in crate::resources) struct Clusters<'a> {
     pub(in crate::resources) protocol: Protocol,
     pub(in crate::resources) is_for_built_in_proxy: bool,
     pub(in crate::resources) default_timeout: DefaultTimeout,
     pub(in crate::resources) retries_connects: bool,
+    pub(in crate::resources) redelivers: bool,
+    pub(in crate::resources) failover_targets: &'a BTreeMap<Target, Vec<Target>>,
     /// Returns the name of a target's cluster.
     pub(in crate::resources) name: &'a dyn Fn(&Target) -> String,
+}
+
+impl Clusters<'_> {
+    /// Whether undelivered requests need a retry policy. The built-in proxy finds the marks in its clusters.
+    const fn redelivers_by_policy(&self) -> bool {
+        self.redelivers && !self.is_for_built_in_proxy
+    }
+
+    /// The marks of the sidecars that can get the requests of a route.
+    fn marks(&self, forward: &Forward) -> BTreeSet<String> {
+        let mut targets = Vec::new();
+        for leg in &forward.legs {
+            targets.push(&leg.target);
+            targets.extend(self.failover_targets.get(&leg.target).into_iter().flatten());
+        }
+        targets.into_iter().filter(|target| !target.is_plain()).map(|target| delivery_mark(&target.service)).collect()
+    }
 }
 
 /// The Envoy routes for one route. Envoy repeats each request after `HedgeAfter`, whatever its method, and has one list of
@@ -54,34 +85,82 @@ pub(in crate::resources) fn routes(spec: &Spec, draw: &Draw, to: &Clusters<'_>) 
     let routing::Action::Forward(forward) = &spec.action else { return vec![whole] };
     let Some(policy) = &action.retry_policy else { return vec![whole] };
 
-    // One route is enough if all methods are retried alike, or if the other methods need no policy of their own.
-    if policy.retriable_request_headers.is_empty() {
-        return vec![whole];
-    }
-    // The retry conditions under which no application has received the request, so that any method is safe to retry.
-    let unsent = match &forward.retries {
-        Some(retries) if !to.is_for_built_in_proxy => retries.of_unsent(),
-        Some(_) | None => Vec::new(),
-    };
-    if unsent.is_empty() && action.hedge_policy.is_none() {
-        return vec![whole];
-    }
+    // The advisor switches the first route off for most requests while the service fails them all.
+    let has_share = whole.r#match.as_ref().is_some_and(|criteria| criteria.runtime_fraction.is_some());
+    let budgeted =
+        if to.redelivers_by_policy() && forward.retries.is_some() && !has_share { forward.legs.first() } else { None };
 
-    let retry_policy = (!unsent.is_empty()).then(|| RetryPolicy {
-        retry_on: unsent.join(","),
-        per_try_timeout: to.default_timeout.for_route(forward, to.protocol).try_ms.map(millis),
-        retriable_status_codes: Vec::new(),
-        retriable_request_headers: Vec::new(),
-        ..policy.clone()
-    });
+    // One route is enough if all methods are retried alike, or if the other methods need no policy of their own.
+    if policy.retriable_request_headers.is_empty() && budgeted.is_none() {
+        return vec![whole];
+    }
+    let retry_policy = unsent_retries(forward, policy, to);
+    if retry_policy.is_none() && action.hedge_policy.is_none() {
+        return vec![whole];
+    }
     let rest_action = Action::Route(RouteAction { hedge_policy: None, retry_policy, ..action.clone() });
     let rest = Route { action: Some(rest_action), ..whole.clone() };
 
     let mut repeatable = whole.clone();
     if let Some(criteria) = &mut repeatable.r#match {
         criteria.headers.extend(policy.retriable_request_headers.clone());
+        if let Some(leg) = budgeted {
+            criteria.runtime_fraction = Some(runtime_percent(retries_key(&delivery_mark(&leg.target.service)), 100));
+        }
     }
     vec![repeatable, rest]
+}
+
+/// The part of a route's policy under which no application has received the request, so that any method is safe to retry.
+fn unsent_retries(forward: &Forward, policy: &RetryPolicy, to: &Clusters<'_>) -> Option<RetryPolicy> {
+    if to.is_for_built_in_proxy {
+        return None;
+    }
+    let conditions = forward.retries.as_ref()?.of_unsent();
+    if conditions.is_empty() && !to.redelivers {
+        return None;
+    }
+
+    let unsent = RetryPolicy {
+        retry_on: conditions.join(","),
+        per_try_timeout: to.default_timeout.for_route(forward, to.protocol).try_ms.map(millis),
+        retriable_status_codes: Vec::new(),
+        retriable_request_headers: Vec::new(),
+        ..policy.clone()
+    };
+    Some(with_redelivery(unsent, forward, to))
+}
+
+/// Lets a policy also retry the requests that have not reached an application, if the proxy does that.
+fn with_redelivery(policy: RetryPolicy, forward: &Forward, to: &Clusters<'_>) -> RetryPolicy {
+    if !to.redelivers_by_policy() {
+        return policy;
+    }
+
+    let mut conditions: Vec<&str> = policy.retry_on.split_terminator(',').collect();
+    let of_connections = to.retries_connects.then_some("connect-failure");
+    for condition in of_connections.into_iter().chain(["refused-stream", "retriable-headers"]) {
+        if !conditions.contains(&condition) {
+            conditions.push(condition);
+        }
+    }
+    RetryPolicy {
+        retry_on: conditions.join(","),
+        retriable_headers: to.marks(forward).into_iter().map(marks::undelivered).collect(),
+        host_selection_retry_max_attempts: REDELIVERY_RESELECT_MAX,
+        ..policy
+    }
+}
+
+/// The number and the pauses of the retries of undelivered requests, for a route without a policy.
+fn redeliveries(timeouts: Timeouts) -> RetryPolicy {
+    let base_interval = Some(millis(REDELIVERY_PAUSE_MS));
+    RetryPolicy {
+        retry_on: String::new(),
+        num_retries: Some(uint(REDELIVERIES_MAX)),
+        retry_back_off: Some(RetryBackOff { base_interval, max_interval: Some(millis(REDELIVERY_PAUSE_MAX_MS)) }),
+        ..connect_retries(timeouts)
+    }
 }
 
 /// Converts a route that forwards, redirects or answers requests into one Envoy route.
@@ -143,7 +222,8 @@ fn forwarding(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> RouteAction 
 
     let timeouts = to.default_timeout.for_route(forward, to.protocol);
     let retry_policy = match &forward.retries {
-        Some(retries) => Some(retry_policy(retries, timeouts, to.protocol)),
+        Some(retries) => Some(with_redelivery(retry_policy(retries, timeouts, to.protocol), forward, to)),
+        None if to.redelivers_by_policy() => Some(with_redelivery(redeliveries(timeouts), forward, to)),
         // The built-in proxy retries failed connections without a policy.
         None if to.retries_connects && !to.is_for_built_in_proxy => Some(connect_retries(timeouts)),
         None => one_try(timeouts),

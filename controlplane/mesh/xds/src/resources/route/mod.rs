@@ -18,7 +18,8 @@ use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHo
 use self::draw::EarlierShares;
 use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
-use super::filter::{ratelimit, rbac, rule, unused};
+use super::filter::{admission, ratelimit, rbac, rule, unused};
+use super::marks;
 use crate::set::Resource;
 
 /// The routes of the public listener: all allowed requests go to the local application, or to the linked service.
@@ -34,7 +35,7 @@ pub(super) fn inbound(
         action: Some(Action::Route(inbound_action(inbound))),
         ..Route::default()
     };
-    let mut host = host("public_listener", vec![route]);
+    let mut host = host("public_listener", vec![route.clone()]);
     host.typed_per_filter_config
         .insert(rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form, inbound.revoked_search));
 
@@ -50,8 +51,19 @@ pub(super) fn inbound(
         host.request_headers_to_remove.push("x-forwarded-client-cert".to_owned());
     }
     unused::skip_inbound(&mut host, inbound, authorization, scope);
+    // The user's own listener, which has no `unused_filters`, lacks the filter.
+    if inbound.is_adaptive && inbound.has_admission_filter() && inbound.unused_filters.is_some() {
+        host.routes.insert(0, admission::route(route, inbound.cluster()));
+    }
 
-    Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: vec![host], ..Default::default() })
+    // An application must not say that its own request was undelivered.
+    let removes_marks = inbound.is_adaptive || inbound.form.has_advisor();
+    Resource::of(&RouteConfiguration {
+        name: name.to_owned(),
+        virtual_hosts: vec![host],
+        response_headers_to_remove: if removes_marks { marks::removed() } else { Vec::new() },
+        ..Default::default()
+    })
 }
 
 /// Forwards the requests of a public listener to its cluster, with the service's timeouts and shared rate limit.
@@ -131,6 +143,8 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
         is_for_built_in_proxy: table.is_for_built_in_proxy,
         default_timeout: table.default_timeout,
         retries_connects: table.retries_connects,
+        redelivers: table.redelivers,
+        failover_targets: &table.routing.failover_targets(),
         name: &name,
     };
 
@@ -145,7 +159,12 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
     if table.skips_unused_filters {
         unused::skip_outbound(&mut host, table.protocol);
     }
-    RouteConfiguration { name: table.name.clone(), virtual_hosts: vec![host], ..Default::default() }
+    RouteConfiguration {
+        name: table.name.clone(),
+        virtual_hosts: vec![host],
+        response_headers_to_remove: if table.redelivers { marks::removed() } else { Vec::new() },
+        ..Default::default()
+    }
 }
 
 /// The time limit of gRPC calls: that in the caller's header `grpc-timeout`, but at most `limit_ms`.

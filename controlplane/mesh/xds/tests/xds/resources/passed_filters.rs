@@ -116,13 +116,18 @@ fn enabled(set: &ResourceSet, direction: TrafficDirection, headers: &Headers<'_>
     let Some(RouteSpecifier::Rds(rds)) = &manager.route_specifier else { panic!("inline routes") };
     let table = set.get(ResourceType::RouteConfiguration, &rds.route_config_name).unwrap();
     let host = RouteConfiguration::decode(table.body().clone()).unwrap().virtual_hosts.remove(0);
-    let applies = |route: &&Route| route.r#match.as_ref().unwrap().headers.iter().all(|wanted| holds(wanted, headers));
+    let applies = |route: &&Route| {
+        let criteria = route.r#match.as_ref().unwrap();
+        let share = criteria.runtime_fraction.as_ref().and_then(|fraction| fraction.default_value.as_ref());
+        share.is_none_or(|share| share.numerator > 0) && criteria.headers.iter().all(|wanted| holds(wanted, headers))
+    };
     let route = host.routes.iter().find(applies).unwrap();
 
     let mut names = Vec::new();
-    for name in manager.http_filters.iter().map(|filter| &filter.name) {
+    for filter in &manager.http_filters {
+        let name = &filter.name;
         let config = route.typed_per_filter_config.get(name).or_else(|| host.typed_per_filter_config.get(name));
-        if config.is_none_or(|config| config.type_url != FilterConfig::type_url()) {
+        if config.map_or(!filter.disabled, |config| config.type_url != FilterConfig::type_url()) {
             names.push(name.trim_start_matches("envoy.filters.http."));
         }
     }

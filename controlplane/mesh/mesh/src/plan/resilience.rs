@@ -1,0 +1,85 @@
+//! Decides what the clusters of a proxy do on a bad day, by the setting `adaptive_resilience`.
+
+use serde_json::{Map, Value};
+use weft_model::ServiceName;
+use weft_model::discovery_chain::digest;
+use weft_model::settings::ADAPTIVE_RESILIENCE;
+use weft_resilience::health::Criteria;
+use weft_resilience::wire::ClusterPolicy;
+use weft_state::StateView;
+
+use super::{Cluster, ListenerForm, Listeners, OutlierDetection, RetryBudget};
+use crate::routing::Balance;
+
+/// Envoy's own ejections only bridge the time until its advisor has judged an instance. They grow if they recur.
+const EJECTION_MS: u64 = 1000;
+
+/// What the clusters of upstreams need to know about a proxy that has the setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct AdaptiveProxy {
+    form: ListenerForm,
+    /// Whether the user changes outlier detection with `builtin/property-override`.
+    patches_outliers: bool,
+}
+
+impl AdaptiveProxy {
+    pub(super) fn of(listeners: &Listeners) -> Option<Self> {
+        let mut fields = listeners.extensions.patches.iter().flat_map(|patch| &patch.path);
+        let patches_outliers = fields.any(|field| field == "outlier_detection" || field == "healthy_panic_threshold");
+        listeners.is_adaptive.then_some(Self { form: listeners.form, patches_outliers })
+    }
+}
+
+/// Whether a proxy with this `Config` adapts to the outcomes of its calls.
+pub(super) fn is_on(view: &StateView<'_>, config: &Map<String, Value>) -> bool {
+    view.resolve_for(&ADAPTIVE_RESILIENCE, config).value
+}
+
+/// The value with which the sidecars of a service mark the requests that they have not delivered.
+#[must_use]
+pub fn delivery_mark(service: &ServiceName) -> String {
+    digest(&service.as_str().to_ascii_lowercase())
+}
+
+/// The policy for the application behind a sidecar.
+pub(super) fn of_application(service: &ServiceName) -> ClusterPolicy {
+    ClusterPolicy { mark: delivery_mark(service), is_inbound: true, limits_load: true, ..ClusterPolicy::default() }
+}
+
+/// The policy for the instances behind a terminating gateway.
+pub(super) fn of_linked(service: &ServiceName, balance: Balance) -> ClusterPolicy {
+    let criteria = if uses_hash(balance) { Criteria::Sticky } else { Criteria::All };
+    ClusterPolicy { limits_load: false, criteria: Some(criteria), ..of_application(service) }
+}
+
+/// Adds the policy to the cluster of an upstream, which has only the user's settings so far. These keep their meaning.
+pub(super) fn add_to_upstream(cluster: &mut Cluster, has_panic_threshold: bool, proxy: AdaptiveProxy) {
+    let criteria = if uses_hash(cluster.balance) || cluster.id.source.is_some() {
+        Criteria::Sticky
+    } else if has_panic_threshold || proxy.patches_outliers || cluster.outliers != OutlierDetection::default() {
+        Criteria::ExceptFailures
+    } else {
+        Criteria::All
+    };
+
+    if criteria == Criteria::All && cluster.protocol.is_http() && proxy.form.has_advisor() {
+        cluster.outliers.base_ejection_ms = Some(EJECTION_MS);
+        cluster.outliers.interval_ms = Some(EJECTION_MS);
+        cluster.outliers.ignores_shed = true;
+    }
+
+    let OutlierDetection { enforcing_percent, max_ejection_percent, .. } = cluster.outliers;
+    let limits_ejections = enforcing_percent == Some(0) || max_ejection_percent.is_some_and(|percent| percent < 100);
+
+    let target = &cluster.id.target;
+    cluster.resilience = Some(ClusterPolicy {
+        mark: if target.is_plain() { String::new() } else { delivery_mark(&target.service) },
+        criteria: if limits_ejections { None } else { Some(criteria) },
+        budgets_retries: cluster.retry_budget == RetryBudget::default(),
+        ..ClusterPolicy::default()
+    });
+}
+
+const fn uses_hash(balance: Balance) -> bool {
+    matches!(balance, Balance::RingHash { .. } | Balance::Maglev)
+}
