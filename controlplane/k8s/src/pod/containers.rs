@@ -202,7 +202,7 @@ impl Containers<'_> {
         prober["env"] = json!(self.environment());
         prober["restartPolicy"] = json!("Always");
         prober["resources"] = self.settings.inject.init_resources.clone();
-        prober["volumeMounts"] = json!([{"name": VOLUME, "mountPath": DIR, "readOnly": true}]);
+        prober["volumeMounts"] = json!([{"name": VOLUME, "mountPath": DIR, "readOnly": !self.has_advisor()}]);
         Some(prober)
     }
 
@@ -314,7 +314,15 @@ impl Containers<'_> {
         for (name, value) in self.variables(["$(POD_NAMESPACE)", "$(POD_NAME)", "$(NODE_NAME)"], DIR) {
             environment.push(variable(&name, &value));
         }
+        if self.has_advisor() {
+            environment.push(variable(prober::ADVISOR_VARIABLE, &format!("{DIR}/advisor.sock")));
+        }
         environment
+    }
+
+    /// Whether the pod certainly has the container of [`Self::prober`], which then also runs Envoy's advisor.
+    fn has_advisor(&self) -> bool {
+        self.program == Program::Envoy && self.settings.get(&VERIFY_ENVOY)
     }
 
     /// The variables that tell `weft connect` the servers and the proxy's registration.

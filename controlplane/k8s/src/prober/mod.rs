@@ -26,6 +26,9 @@ use weft_http::{Body, Handler, Stop};
 /// The environment variable with the probes, in JSON.
 pub const VARIABLE: &str = "WEFT_PROBES";
 
+/// The environment variable with the path of the socket on which the prober runs Envoy's advisor.
+pub const ADVISOR_VARIABLE: &str = "WEFT_ADVISOR_SOCKET";
+
 /// The limits of one port.
 const CONNECTIONS_MAX: usize = 256;
 const CLIENT_CONNECTIONS_MAX: usize = 16;

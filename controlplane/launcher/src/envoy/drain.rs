@@ -2,10 +2,11 @@
 //!
 //! Envoy keeps the process ID of `weft connect envoy`, and runs with SIGTERM blocked. A child process sees the pending signal,
 //! drains Envoy through its admin interface, and ends it with SIGINT. A parent process could not do that for service
-//! managers that signal all processes of a service at once. The same child runs the [probes](super::probes).
+//! managers that signal all processes of a service at once. The same child runs the [probes](super::probes) and the advisor.
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -17,9 +18,12 @@ use vmm_sys_util::signal::{Error, block_signal, unblock_signal};
 use weft_client::Client;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, DONE};
+use weft_resilience::wire::ADVISOR_CLUSTER;
 
+use crate::envoy::advisor;
 use crate::envoy::bootstrap::{AGENT_CLUSTER, RELAY_CLUSTER};
 use crate::envoy::probes::{Probes, admin_client, is_ready};
+use crate::envoy::socket::Socket;
 
 /// The environment variable that makes `weft connect envoy` the child process. Its value is a [`Drain`] in JSON.
 const VARIABLE: &str = "WEFT_ENVOY_DRAIN";
@@ -38,6 +42,8 @@ pub struct Drain {
     /// A sidecar drains only inbound listeners, because its application may need upstreams to finish a request.
     pub is_sidecar: bool,
     pub probes: Option<Probes>,
+    /// Whether the standard output of the child is the advisor's listening socket.
+    pub has_advisor: bool,
 }
 
 impl Drain {
@@ -51,7 +57,7 @@ impl Drain {
     ///
     /// The child watches for a pending SIGTERM, drains Envoy through its admin interface, and then stops it with
     /// SIGINT.
-    pub fn start(&self) -> io::Result<String> {
+    pub fn start(&self, advisor: Option<&Socket>) -> io::Result<String> {
         if self.is_sigterm_pending().is_none() {
             return Err(io::Error::other("/proc does not show pending signals"));
         }
@@ -61,28 +67,47 @@ impl Drain {
             Err(error) => return Err(io::Error::other(error.to_string())),
         }
 
-        self.spawn().inspect_err(|_| {
+        self.spawn(advisor).inspect_err(|_| {
             // Without the child, Envoy has to handle SIGTERM itself. Unblocking cannot fail where blocking has worked.
             let _ = unblock_signal(Signal::TERM.as_raw());
         })
     }
 
-    /// Like [`Self::start`], but leaves SIGTERM to Envoy, so that the child only runs probes.
-    pub(super) fn start_for_probes(&self) -> io::Result<String> {
-        Self { grace_period: Duration::ZERO, probes: self.probes.clone(), ..*self }.spawn()
+    /// Like [`Self::start`], but leaves SIGTERM to Envoy, so that the child only runs probes and the advisor.
+    pub(super) fn start_for_probes(&self, advisor: Option<&Socket>) -> io::Result<String> {
+        Self { grace_period: Duration::ZERO, probes: self.probes.clone(), ..*self }.spawn(advisor)
     }
 
-    fn spawn(&self) -> io::Result<String> {
+    fn spawn(&self, advisor: Option<&Socket>) -> io::Result<String> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["connect", "envoy"]).env(VARIABLE, weft_codec::json::to_string(self)?);
         command.stdin(super::start::memory_file()?).stdout(Stdio::null());
+        if let Some(socket) = advisor {
+            command.stdout(socket.listener()?);
+        }
         // Signals that a terminal or logrotate sends to Envoy's process group must not end the child.
         command.process_group(0);
         Ok(format!("/proc/{}/fd/0", command.spawn()?.id()))
     }
 
-    /// The main function of the child process: waits until Envoy gets SIGTERM, drains it, and stops it.
+    /// The main function of the child process.
     pub async fn run(&self) -> CommandResult {
+        let advising = async {
+            match io::stdout().as_fd().try_clone_to_owned() {
+                Ok(socket) if self.has_advisor => {
+                    advisor::serve(socket.into(), &|| self.admin_client(), self.probes.as_ref()).await
+                }
+                Ok(_) | Err(_) => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            ended = self.supervise() => ended,
+            never = advising => match never {},
+        }
+    }
+
+    /// Waits until Envoy gets SIGTERM, drains it, and stops it.
+    async fn supervise(&self) -> CommandResult {
         let probing = async {
             let Some(probes) = &self.probes else { return std::future::pending().await };
             probes.serve(|| is_ready(self.admin_client())).await
@@ -162,6 +187,7 @@ async fn has_calls(admin: &Client) -> Option<bool> {
     let gauges = admin.get("/stats").param("filter", "upstream_rq_active$").send().await.ok()?.text();
 
     // A line reads `cluster.NAME.upstream_rq_active: COUNT`.
-    let is_to_agent = |line: &str| matches!(line.split('.').nth(1), Some(AGENT_CLUSTER | RELAY_CLUSTER));
+    let is_to_agent =
+        |line: &str| matches!(line.split('.').nth(1), Some(AGENT_CLUSTER | RELAY_CLUSTER | ADVISOR_CLUSTER));
     Some(gauges.lines().any(|line| !is_to_agent(line) && !line.ends_with(": 0")))
 }

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::os::unix::net::UnixListener;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -29,9 +30,17 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// Runs the probes for the Envoy whose admin interface is at this address.
-    pub async fn serve_beside(&self, admin: SocketAddr) -> Infallible {
-        self.serve(|| is_ready(admin_client(admin.to_string()))).await
+    /// Runs the probes for the Envoy whose admin interface is at this address, and its advisor if that has a socket.
+    pub async fn serve_beside(&self, admin: SocketAddr, advisor: Option<UnixListener>) -> Infallible {
+        let client = || admin_client(admin.to_string());
+        let advising = async {
+            let Some(socket) = advisor else { return std::future::pending().await };
+            super::advisor::serve(socket, &client, Some(self)).await
+        };
+        tokio::select! {
+            never = self.serve(|| is_ready(client())) => never,
+            never = advising => never,
+        }
     }
 
     /// Serves one address after the other. Errors are not logged, because Envoy logs the same ones for its own stream.
@@ -53,7 +62,7 @@ impl Probes {
     }
 
     /// `None` while the files for TLS cannot be read.
-    fn control_plane(&self) -> Option<ControlPlane> {
+    pub(super) fn control_plane(&self) -> Option<ControlPlane> {
         let tls = match &self.tls {
             Some(settings) => Some((Tls::new(settings, &Env::default()).ok()?.config(), settings.server_name.clone())),
             None => None,

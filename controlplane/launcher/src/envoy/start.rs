@@ -12,7 +12,8 @@ use std::process::Command;
 use weft_client::failure::{Failure, plain_io};
 
 use super::drain::Drain;
-use super::relay::{Relay, Socket};
+use super::relay::Relay;
+use super::socket::Socket;
 
 /// Arguments that only make sense with Envoy's hot restart.
 const HOT_RESTART: &[&str] =
@@ -29,15 +30,18 @@ const DRAIN_STRATEGY: &str = "--drain-strategy";
 /// and requests in progress at the end of the drain time would fail.
 const IMMEDIATE: &str = "immediate";
 
+/// The processes that run beside Envoy.
+pub struct Children {
+    pub drain: Drain,
+    pub relay: Option<(Relay, Socket)>,
+    /// The socket of the advisor, which runs in the process of `drain`.
+    pub advisor: Option<Socket>,
+}
+
 /// Starts the helper processes, and replaces this process with Envoy. `extra` has the user's arguments for Envoy.
 /// Returns only on failure.
-pub fn replace_process(
-    binary: &str,
-    bootstrap: &str,
-    extra: &[OsString],
-    drain: &Drain,
-    relay: Option<&(Relay, Socket)>,
-) -> Failure {
+pub fn replace_process(binary: &str, bootstrap: &str, extra: &[OsString], children: &Children) -> Failure {
+    let Children { drain, relay, advisor } = children;
     let bootstrap_file = match bootstrap_file(bootstrap) {
         Ok(file) => file,
         Err(error) => return Failure::new(format!("==> cannot pass the bootstrap to Envoy: {}", plain_io(&error))),
@@ -46,7 +50,7 @@ pub fn replace_process(
     let mut arguments = arguments(extra);
     // A hot restart rules out draining: the old Envoy gets SIGTERM when the admin interface already belongs to the new one.
     let drains = !drain.grace_period.is_zero() && !has_any_flag(extra, HOT_RESTART);
-    let started = if drains { drain.start() } else { drain.start_for_probes() };
+    let started = if drains { drain.start(advisor.as_ref()) } else { drain.start_for_probes(advisor.as_ref()) };
     match started {
         Ok(address_file) => {
             // If Envoy chooses its admin port, the child process learns it through this file.

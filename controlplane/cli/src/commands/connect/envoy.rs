@@ -1,6 +1,7 @@
 //! `weft connect envoy`: runs Envoy as a sidecar or gateway, or prints its bootstrap configuration.
 
 use std::ffi::OsString;
+use std::path::PathBuf;
 
 use futures::future::join_all;
 use weft_client::env::Env;
@@ -9,7 +10,9 @@ use weft_client::{Address, Tls, fails_handshake, non_empty};
 use weft_launcher::envoy::bootstrap::{self, ControlPlaneTls, EnvoySettings};
 use weft_launcher::envoy::drain::Drain;
 use weft_launcher::envoy::probes::Probes;
-use weft_launcher::envoy::relay::{Relay, Socket};
+use weft_launcher::envoy::relay::Relay;
+use weft_launcher::envoy::socket::Socket;
+use weft_launcher::envoy::start::Children;
 use weft_launcher::envoy::{start, version};
 use weft_model::GoDuration;
 use weft_model::catalog::ServiceKind;
@@ -45,6 +48,9 @@ pub(crate) struct Envoy {
     /// Print the bootstrap configuration instead of running Envoy
     #[arg(long)]
     bootstrap: bool,
+    /// The Unix socket on which another container of the pod runs Envoy's advisor
+    #[arg(long, value_name = "PATH", requires = "bootstrap", hide = true)]
+    advisor_socket: Option<PathBuf>,
     /// Address of Envoy's admin interface, which can read and change everything: keep it local
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:19000")]
     admin_bind: String,
@@ -82,8 +88,7 @@ impl Envoy {
         if let Some(relay) = Relay::of(env) {
             return relay.run().await;
         }
-        let (bootstrap, drain, relay) =
-            self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
+        let (bootstrap, children) = self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
         if self.bootstrap {
             return output::finish(&bootstrap);
         }
@@ -91,10 +96,10 @@ impl Envoy {
         if !self.ignore_envoy_compatibility {
             version::check(binary)?;
         }
-        Err(start::replace_process(binary, &bootstrap, &self.extra, &drain, relay.as_ref()))
+        Err(start::replace_process(binary, &bootstrap, &self.extra, &children))
     }
 
-    async fn build(&self, env: &Env) -> Result<(String, Drain, Option<(Relay, Socket)>), Failure> {
+    async fn build(&self, env: &Env) -> Result<(String, Children), Failure> {
         let admin = admin_address(&self.admin_bind)?;
         let mut resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
         if !self.no_central_config && bootstrap::takes_chosen_interval(&resolved.proxy.config) {
@@ -122,12 +127,15 @@ impl Envoy {
             control_plane::warn_if_unreachable(control_plane, resolved.tls(env)?.as_ref()).await;
         }
         let relay = if self.bootstrap { None } else { relay(&resolved).await };
+        // A mesh gateway reads no requests.
+        let advisor = if self.bootstrap || resolved.kind == ServiceKind::MeshGateway { None } else { advisor_socket() };
 
         let settings = EnvoySettings {
             admin,
             admin_access_log: self.admin_access_log_path.clone(),
             control_plane: control_plane.clone(),
             relay: relay.as_ref().map(|(_, socket)| socket.path()),
+            advisor: advisor.as_ref().map(Socket::path).or_else(|| self.advisor_socket.clone()),
             tls,
             token: client.token().cloned().unwrap_or_default(),
             lacks_ipv6: bootstrap::kernel_lacks_ipv6(),
@@ -136,9 +144,15 @@ impl Envoy {
 
         let pid = std::process::id();
         let grace_period = self.shutdown_grace_period.0;
-        let drain =
-            Drain { pid, admin, grace_period, is_sidecar: !resolved.kind.is_gateway(), probes: probes(&resolved) };
-        Ok((output::json_text(&bootstrap, "  "), drain, relay))
+        let drain = Drain {
+            pid,
+            admin,
+            grace_period,
+            is_sidecar: !resolved.kind.is_gateway(),
+            probes: probes(&resolved),
+            has_advisor: advisor.is_some(),
+        };
+        Ok((output::json_text(&bootstrap, "  "), Children { drain, relay, advisor }))
     }
 }
 
@@ -190,4 +204,14 @@ async fn prepare_relay(resolved: &ResolvedProxy) -> Result<(Relay, Socket), Stri
 
     let socket = Socket::bind().map_err(|error| format!("cannot open a Unix socket: {}", plain_io(&error)))?;
     Ok((Relay::new(addresses.iter().map(Address::authority).collect(), settings), socket))
+}
+
+fn advisor_socket() -> Option<Socket> {
+    let warn = |error: &std::io::Error| {
+        eprintln!(
+            "Warning: Envoy has no advisor for frozen instances and overload: cannot open a Unix socket: {}",
+            plain_io(error)
+        );
+    };
+    Socket::bind().inspect_err(warn).ok()
 }

@@ -69,6 +69,9 @@ impl Login {
         if self.envoy {
             let mut weft = Command::new(std::env::current_exe().context("cannot find the weft binary")?);
             weft.args(["connect", "envoy", "--bootstrap"]).stdout(Stdio::piped());
+            if let Some(socket) = std::env::var_os(weft_k8s::prober::ADVISOR_VARIABLE) {
+                weft.arg("--advisor-socket").arg(socket);
+            }
             let ended = weft.spawn().context("cannot run weft")?.wait_with_output().await.context("cannot run weft")?;
             if !ended.status.success() {
                 // The command has printed its reason.

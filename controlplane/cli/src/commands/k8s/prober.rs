@@ -1,6 +1,7 @@
 //! `weft k8s prober`.
 
 use std::net::Ipv4Addr;
+use std::os::unix::net::UnixListener;
 
 use tokio::task::JoinSet;
 use weft_client::env::Env;
@@ -8,7 +9,7 @@ use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::process::stop_signal;
 use weft_client::{Address, HttpFlags};
 use weft_k8s::ADMIN_PORT;
-use weft_k8s::prober::{self, VARIABLE};
+use weft_k8s::prober::{self, ADVISOR_VARIABLE, VARIABLE};
 use weft_launcher::envoy::probes::Probes;
 
 use crate::commands::connect::control_plane::parse_addresses;
@@ -16,7 +17,8 @@ use crate::commands::connect::control_plane::parse_addresses;
 /// Run the probes and lifecycle hooks of this pod for the kubelet; an injected container runs this command beside Envoy
 ///
 /// The variable WEFT_PROBES has the probes. With this variable, "weft connect proxy" runs them too.
-/// With CONNECT_PROXY_ID, the command also runs the probes of "weft verify" for that Envoy.
+/// With CONNECT_PROXY_ID, the command also runs the probes of "weft verify" for that Envoy, and with
+/// WEFT_ADVISOR_SOCKET its advisor.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -31,9 +33,10 @@ impl Prober {
             return Err(Failure::new(format!("the variable {VARIABLE} is not set")));
         }
 
+        let advisor = env.plain(ADVISOR_VARIABLE).map(listen).transpose().context(ADVISOR_VARIABLE)?;
         let verifying = async {
             let Some(probes) = of_envoy else { return std::future::pending().await };
-            probes.serve_beside((Ipv4Addr::LOCALHOST, ADMIN_PORT).into()).await
+            probes.serve_beside((Ipv4Addr::LOCALHOST, ADMIN_PORT).into(), advisor).await
         };
         let stopped = stop_signal()?;
         tokio::select! {
@@ -47,6 +50,12 @@ impl Prober {
         let Some(probes) = env.plain(VARIABLE) else { return Ok(None) };
         prober::start(probes).map(Some).context(VARIABLE)
     }
+}
+
+fn listen(path: &str) -> std::io::Result<UnixListener> {
+    // A restarted container finds its previous socket.
+    let _ = std::fs::remove_file(path);
+    UnixListener::bind(path)
 }
 
 /// Reads the variables of the pod's proxy. It asks no server, because the kubelet's probes must not wait for one.

@@ -4,6 +4,7 @@
 //! Proxy (from the agent) + EnvoySettings (flags) -> Options (its envoy_* keys) -> build -> JSON
 //! ```
 
+mod advisor;
 mod edges;
 mod endpoint;
 mod essential_stats;
@@ -49,6 +50,8 @@ pub struct EnvoySettings {
     pub control_plane: Vec<Address>,
     /// The Unix socket through which Envoy gets its xDS resources, if it does not ask the control plane itself.
     pub relay: Option<PathBuf>,
+    /// The Unix socket of Envoy's advisor, if it has one.
+    pub advisor: Option<PathBuf>,
     pub tls: ControlPlaneTls,
     pub token: Secret,
     /// The result of [`kernel_lacks_ipv6`].
@@ -85,6 +88,9 @@ pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value
         "layered_runtime": layered_runtime(),
     });
 
+    if settings.advisor.is_some() {
+        advisor::add_streams(&mut bootstrap);
+    }
     if settings.lacks_ipv6 {
         bootstrap["node"]["client_features"] = json!([weft_mesh::plan::without_ipv6::FEATURE]);
     }
@@ -177,7 +183,7 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": proxy.namespace(),
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
-            LISTENER_FORM: 6,
+            LISTENER_FORM: 7,
             weft_names::on_demand::METADATA: "",
         },
     })
@@ -194,6 +200,7 @@ fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
         clusters.push(static_listener::admin_cluster(settings.admin));
     }
     clusters.extend_from_slice(&options.clusters);
+    clusters.push(advisor::cluster(settings.advisor.as_deref()));
 
     let mut listeners: Vec<_> = options.exposed_pages.iter().map(static_listener::listener).collect();
     listeners.extend_from_slice(&options.listeners);

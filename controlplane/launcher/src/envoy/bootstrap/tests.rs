@@ -57,6 +57,7 @@ fn settings(input: &Value) -> EnvoySettings {
             .map(|one| Address::parse(one, "x", GRPC, Security::Plain).unwrap())
             .collect(),
         relay: None,
+        advisor: input["advisor"].as_str().map(Into::into),
         tls: ControlPlaneTls {
             ca_certificates: text("authorities", ""),
             client_certificate: input["own"]

@@ -12,22 +12,21 @@
 mod secrets;
 mod streams;
 
-use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal as _};
-use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
-use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::{UnixListener, UnixStream};
+use std::os::fd::AsFd as _;
+use std::os::unix::net::UnixListener;
 use std::os::unix::process::{CommandExt as _, parent_id};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::fs::{Mode, OFlags};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use weft_client::TlsSettings;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context as _, DONE};
+
+use super::socket::Socket;
 
 /// The environment variable that makes `weft connect envoy` one of the child processes. Its value is a [`Relay`] in JSON.
 const VARIABLE: &str = "WEFT_ENVOY_RELAY";
@@ -46,38 +45,6 @@ pub struct Relay {
     is_supervisor: bool,
 }
 
-/// A listening socket without a name in the file system, which only the processes of this user can reach.
-pub struct Socket {
-    listener: UnixListener,
-    /// The deleted file of the socket. Envoy inherits it.
-    file: OwnedFd,
-}
-
-impl Socket {
-    /// Binds the socket in a private directory, and then deletes that directory.
-    pub fn bind() -> io::Result<Self> {
-        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir()?;
-
-        // The directory's own path may be too long for a socket address.
-        let dir_handle = File::open(dir.path())?;
-        let short_path = format!("/proc/self/fd/{}/xds", dir_handle.as_raw_fd());
-        let listener = UnixListener::bind(&short_path)?;
-        let file = rustix::fs::open(&short_path, OFlags::PATH, Mode::empty())?;
-        let socket = Self { listener, file };
-        dir.close()?;
-
-        // Try one connection, because in some sandboxes a deleted socket cannot be reached through `/proc`.
-        UnixStream::connect(socket.path())?;
-        socket.listener.accept()?;
-        Ok(socket)
-    }
-
-    /// The path at which Envoy connects. It stays valid because Envoy keeps the ID of this process.
-    pub fn path(&self) -> PathBuf {
-        format!("/proc/{}/fd/{}", std::process::id(), self.file.as_raw_fd()).into()
-    }
-}
-
 impl Relay {
     pub fn new(addresses: Vec<String>, tls: Option<TlsSettings>) -> Self {
         Self { addresses, tls, parent: std::process::id(), is_supervisor: true }
@@ -92,7 +59,7 @@ impl Relay {
     pub fn start(&self, socket: &Socket) -> io::Result<()> {
         let mut command = self.command(&std::env::current_exe()?)?;
         // Signals that a terminal or logrotate sends to Envoy's process group must not end the children.
-        command.stdin(OwnedFd::from(socket.listener.try_clone()?)).process_group(0).spawn().map(drop)
+        command.stdin(socket.listener()?).process_group(0).spawn().map(drop)
     }
 
     fn command(&self, program: &Path) -> io::Result<Command> {
