@@ -6,6 +6,7 @@
 
 mod answers_agree;
 mod authorization;
+mod bad_days;
 mod bad_input;
 mod bad_registration;
 mod built_in_proxy;
