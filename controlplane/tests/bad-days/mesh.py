@@ -13,7 +13,10 @@ from trial import Json, Layout, Proxy, Settings, Trial
 from wire import APP_PORT, UPSTREAM_PORT, USER_HEADER
 from workload import Protocol
 
-MANUAL_ROUTE = {"RequestTimeout": "5s", "NumRetries": 2}
+ROUTES: dict[Settings, Json] = {
+    Settings.MANUAL: {"RequestTimeout": "5s"},
+    Settings.RETRIES: {"NumRetries": 2},
+}
 SECRET = base64.b64encode(os.urandom(32)).decode()
 
 
@@ -26,8 +29,8 @@ def config_entries(trial: Trial) -> Iterator[Json]:
     for name in called:
         if trial.protocol != Protocol.UNDECLARED:
             yield {"Kind": "service-defaults", "Name": name, "Protocol": trial.protocol}
-        if trial.settings == Settings.MANUAL and trial.protocol.has_routes:
-            yield {"Kind": "service-router", "Name": name, "Routes": [{"Destination": MANUAL_ROUTE}]}
+        if trial.settings in ROUTES and trial.protocol.has_routes:
+            yield {"Kind": "service-router", "Name": name, "Routes": [{"Destination": ROUTES[trial.settings]}]}
 
     resolver: Json = {}
     if layout == Layout.FAILOVER:

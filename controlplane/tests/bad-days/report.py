@@ -57,8 +57,8 @@ def markdown(results: list[Result], chosen: list[Settings]) -> str:
             label = trial.scenario.text
             if trial.protocol != Protocol.HTTP:
                 label += f" (`{trial.protocol}`)"
-            if settings == Settings.MANUAL:
-                label += " (with a timeout and retries)"
+            if settings != Settings.DEFAULT:
+                label += f" (`{settings}`)"
             rows.setdefault(label, {})[trial.proxy] = result
 
     lines = ["| scenario | calls | built-in | Envoy | HAProxy |", "|---|---:|---:|---:|---:|"]

@@ -27,6 +27,7 @@ class Proxy(StrEnum):
 class Settings(StrEnum):
     DEFAULT = auto()
     MANUAL = auto()
+    RETRIES = auto()
 
 
 class Layout(Enum):
