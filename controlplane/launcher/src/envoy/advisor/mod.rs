@@ -84,6 +84,8 @@ impl Advisor {
             {
                 self.applications.lock().configure(&clusters);
                 self.upstreams.lock().configure(clusters);
+                let sick = self.upstreams.lock().sick_instances(self.started.elapsed());
+                self.report(sick);
                 self.publish();
             } else {
                 self.clusters_changed.notify_one();
@@ -102,17 +104,27 @@ impl Advisor {
         upstreams.update(clusters, now);
         let interval = upstreams.report_interval(clusters.len(), now);
 
-        // Only a change of the remedies is urgent.
         let sick = upstreams.sick_instances(now);
         drop(upstreams);
+        // The first advice waits for the current policies, which may have begun to forbid ejections.
+        let is_first = !sick.is_empty() && self.sick.borrow().is_empty();
+        if is_first {
+            self.clusters_changed.notify_one();
+        } else {
+            self.report(sick);
+        }
+
+        self.publish();
+        interval
+    }
+
+    /// Replaces the sick instances of the next report. Only a change of the remedies is urgent.
+    fn report(&self, sick: Vec<SickInstance>) {
         self.sick.send_if_modified(|known| {
             let is_changed = !known.iter().map(remedy).eq(sick.iter().map(remedy));
             *known = sick;
             is_changed
         });
-
-        self.publish();
-        interval
     }
 
     /// Takes entries of both access logs, which have different clusters.
