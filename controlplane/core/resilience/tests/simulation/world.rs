@@ -273,7 +273,9 @@ impl World<'_> {
         self.attempts[attempt].is_open = false;
         self.callers[caller].record(instance, outcome, self.now - began, self.now);
 
-        if let (Kind::Stream(length), Outcome::Good) = (kind, outcome) {
+        if let Kind::Stream(length) = kind
+            && outcome == Outcome::Good
+        {
             self.after(length, Event::CloseStream { caller, instance });
         } else {
             self.callers[caller].close(instance);
