@@ -50,6 +50,7 @@ const SATURATED_GRACE: Duration = Duration::from_millis(1500);
 
 /// An application has stalled if this many requests in a row were abandoned after the same time, up to this limit.
 const STALL_REQUESTS: f64 = 8.0;
+const STALL_REQUESTS_PER_CANCELLED: f64 = 4.0;
 const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(16);
 
 /// The least time between two requests that pass a full window.
@@ -219,8 +220,8 @@ impl Limiter {
 
         window.resize(target, self.sent);
         if window.is_futile() {
-            self.onset.unloaded = Some(window.pace.response_time);
-            self.give_up(now);
+            let response_time = window.pace.response_time;
+            self.handle_lateness(response_time, now);
         }
     }
 
@@ -240,6 +241,10 @@ impl Limiter {
     /// Records that the caller of an admitted request has left.
     pub fn abandoned(&mut self, ticket: &Ticket, now: Duration) {
         self.note_abandoned(ticket.caller, ticket.arrived, now);
+        if self.window.is_none() {
+            self.onset.add_abandoned(now.saturating_sub(ticket.arrived));
+        }
+
         if ticket.number < self.last_answered {
             self.cancelled.increment(now);
         } else if ticket.sent == ticket.arrived {
@@ -254,7 +259,8 @@ impl Limiter {
 
         // The queue may be so long that no caller waits for its response, as after a pause of the application.
         if self.window.is_none()
-            && f64::from(self.unanswered.abandoned) >= STALL_REQUESTS + 2.0 * self.cancelled.at(now)
+            && f64::from(self.unanswered.abandoned)
+                >= STALL_REQUESTS + STALL_REQUESTS_PER_CANCELLED * self.cancelled.at(now)
             && let Some(timeout) = self.unanswered.timeout(now)
             && let Some(unloaded) = self.onset.unloaded
             && (self.onset.target()..STALL_TIMEOUT_MAX).contains(&timeout)
@@ -372,8 +378,27 @@ impl Limiter {
         let silence_max = self.onset.target() * SILENCE_TARGETS + grace;
         let is_silent = now > self.silent_since + silence_max + self.queues.shortest_timeout(now).unwrap_or_default();
         let is_stuck = self.lateness.is_some_and(|lateness| now > lateness.since + silence_max);
-        if is_silent || is_stuck {
-            self.onset.unloaded = self.lateness.and_then(|lateness| lateness.quickest).or(self.onset.unloaded);
+        let quickest = self.lateness.and_then(|lateness| lateness.quickest);
+        if is_stuck && let Some(quickest) = quickest {
+            self.handle_lateness(quickest, now);
+        } else if is_silent || is_stuck {
+            self.onset.unloaded = quickest.or(self.onset.unloaded);
+            self.give_up(now);
+        }
+    }
+
+    /// Decides what follows from a window in which even the quickest responses miss the target.
+    fn handle_lateness(&mut self, response_time: Duration, now: Duration) {
+        let Some(window) = &mut self.window else { return };
+        self.lateness = None;
+
+        if window.has_overshot() && !window.is_futile() {
+            window.back_off(response_time, self.sent);
+        } else if window.is_useful(response_time) {
+            // The requests have become slower, so the target is out of reach.
+            self.onset.unloaded = Some(response_time / 2);
+        } else {
+            self.onset.unloaded = Some(response_time);
             self.give_up(now);
         }
     }

@@ -9,6 +9,10 @@ use super::{HOLD_MAX, QUICK};
 const RESPONSES_MIN: u32 = 4;
 const TIME_MIN: Duration = Duration::from_millis(100);
 
+/// Cancelled requests hide the responses that would disprove a queue. If callers cancel all requests, a conclusion needs
+/// this many further responses. Their share is a mean over the same number of requests.
+const CANCELLED_RESPONSES: f64 = 32.0;
+
 /// A response is delayed if it takes this many unloaded response times.
 const DELAYED: f64 = 1.25;
 
@@ -44,6 +48,8 @@ pub(super) struct Onset {
     pub(super) unloaded: Option<Duration>,
     /// The share of the responses that were overtaken.
     disorder: f64,
+    /// The share of the requests whose callers have left too early for a queue to be the reason.
+    cancelled: f64,
     responses: u32,
     quick_in_a_row: u32,
     delayed_in_a_row: u32,
@@ -92,6 +98,9 @@ impl Onset {
         if !has_enough || elapsed < TIME_MIN || response.is_overtaken || start.took > START_MAX {
             return None;
         }
+        if f64::from(self.surge_responses - RESPONSES_MIN) < (self.cancelled * CANCELLED_RESPONSES).floor() {
+            return None;
+        }
 
         let deviations = (DEVIATIONS_MIN + DEVIATIONS_PER_DISORDER * self.disorder).min(DEVIATIONS_MAX);
         let is_significant = arrived - left >= deviations * (arrived + left).sqrt();
@@ -107,6 +116,13 @@ impl Onset {
         if is_significant && has_risen && is_long && is_at_work { Some(Pace { response_time, interval }) } else { None }
     }
 
+    /// Adds a request whose caller has left after this time.
+    pub(super) fn add_abandoned(&mut self, waited: Duration) {
+        if waited < self.target().mul_f64(MARGIN) {
+            self.cancelled += (1.0 - self.cancelled) / CANCELLED_RESPONSES;
+        }
+    }
+
     fn learn(&mut self, response: &Response) {
         let took = response.took;
         let unloaded = self.unloaded.unwrap_or(took);
@@ -114,6 +130,7 @@ impl Onset {
         self.quick_in_a_row = if took < QUICK { self.quick_in_a_row.saturating_add(1) } else { 0 };
         self.delayed_in_a_row =
             if took > unloaded.mul_f64(DELAYED) { self.delayed_in_a_row.saturating_add(1) } else { 0 };
+        self.cancelled -= self.cancelled / CANCELLED_RESPONSES;
         self.disorder +=
             (f64::from(response.is_overtaken) - self.disorder) / DISORDER_RESPONSES.min(self.responses.into());
 

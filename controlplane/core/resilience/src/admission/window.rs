@@ -25,6 +25,7 @@ const IMPROVED: f64 = 0.75;
 
 /// A saturated application keeps its throughput in a window. One that falls below this part was not saturated.
 const THROUGHPUT_MIN: f64 = 0.5;
+const THROUGHPUT_KEPT: f64 = 0.7;
 
 /// How many futile rounds in a row count as bad luck, once a smaller window has helped.
 const FUTILE_ROUNDS_MAX: u32 = 2;
@@ -40,6 +41,8 @@ pub(super) struct Window {
     /// When the limit began, and the requests that the application had to answer then.
     began: Duration,
     old_queue: Range<u64>,
+    /// The response time with that queue.
+    queued_time: Duration,
     has_shrunk: bool,
     futile_rounds: u32,
     /// The requests with a higher number belong to the current round.
@@ -58,6 +61,7 @@ impl Window {
             is_saturated: false,
             began: now,
             old_queue,
+            queued_time: pace.response_time,
             has_shrunk: true,
             futile_rounds: 0,
             round_after,
@@ -94,7 +98,7 @@ impl Window {
 
         let is_late = response_time > target;
         let has_improved = ratio(response_time, self.pace.response_time) < IMPROVED;
-        let is_starved = self.size < THROUGHPUT_MIN * ratio(response_time, self.pace.interval);
+        let is_starved = self.throughput(response_time) < THROUGHPUT_MIN;
         let is_futile = is_starved || (self.has_shrunk && is_late && !has_improved);
         self.is_saturated |= self.has_shrunk && has_improved && !is_late && !is_starved;
         self.futile_rounds = if is_futile { self.futile_rounds + 1 } else { 0 };
@@ -108,6 +112,30 @@ impl Window {
         self.pace.response_time = response_time;
         // The requests that fill the new slots still find the previous queue.
         self.round_after = sent + self.size().saturating_sub(previous_size) / 2;
+        self.times.clear();
+    }
+
+    /// The part of the application's pace that the window allows at this response time.
+    fn throughput(&self, response_time: Duration) -> f64 {
+        self.size / ratio(response_time, self.pace.interval)
+    }
+
+    /// Whether the window has removed most of a queue, and has cost hardly any throughput.
+    pub(super) fn is_useful(&self, response_time: Duration) -> bool {
+        response_time < self.queued_time / 2 && self.throughput(response_time) > THROUGHPUT_KEPT
+    }
+
+    /// Whether late responses are explained by the window's own growth.
+    pub(super) const fn has_overshot(&self) -> bool {
+        self.is_saturated && !self.has_shrunk
+    }
+
+    /// Ends a round that takes too long, and takes the last growth back.
+    pub(super) fn back_off(&mut self, response_time: Duration, sent: u64) {
+        self.size = (self.size / GROWTH_MAX).max(SIZE_MIN);
+        self.has_shrunk = true;
+        self.pace.response_time = response_time;
+        self.round_after = sent;
         self.times.clear();
     }
 

@@ -69,6 +69,17 @@ fn an_overload_ends_with_its_surge() {
 }
 
 #[test]
+fn an_overload_by_slower_requests_wastes_little_capacity() {
+    let day = Day { workers: Some(2), seconds: 40.0, ..Day::of(&[Load::new(20.0, Times::Around(0.1), 2.0)]) };
+    let day = day.with_change(0.0, 0..day.instances, State::Slower(4.0));
+
+    // The workers can answer three calls in four.
+    for_each_trial(SEEDS, |trial, _| {
+        trial.usually("slower requests, failed %", trial.run(&day).since(HEALED_MAX).failed_percent(), 40.0);
+    });
+}
+
+#[test]
 fn a_modest_caller_is_served_beside_a_greedy_one() {
     let modest = Load::new(6.0, Times::Around(0.25), 2.0);
     let day = Day { workers: Some(2), ..Day::of(&[modest, Load { service: 1, surge: Some(48.0), ..modest }]) };
