@@ -86,7 +86,11 @@ async fn proxies_get_no_update_when_the_servers_reconnect() {
         upstream[0].until_answered_by("dc2").await;
     }
     let [api, probe] = &upstreams;
-    let updates = async || dc1.proxy("web").stats_text("update_(attempt|success)$").await;
+    // The runtime comes from Envoy's advisor, which changes it whenever calls are slow.
+    let updates = async || {
+        let stats = dc1.proxy("web").stats_text("update_(attempt|success)$").await;
+        stats.split_inclusive('\n').filter(|line| !line.starts_with("runtime.")).collect::<String>()
+    };
     let before = updates().await;
     assert!(before.contains("cluster.api.default.dc2"), "{before}");
 
