@@ -4,6 +4,7 @@
 //! `envoy::cluster::Cluster` and only this crate depends on the published one. weft's own messages are
 //! generated from the `.proto` files in this crate.
 
+pub mod address;
 pub mod certificate;
 mod codec;
 mod decode;

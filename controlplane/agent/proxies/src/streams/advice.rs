@@ -5,9 +5,8 @@ use std::net::SocketAddr;
 
 use weft_host::advice::{AdviceSubscription, DegradedEndpoints};
 use weft_proto::Decode as _;
+use weft_proto::address::socket;
 use weft_proto::envoy::core::HealthStatus;
-use weft_proto::envoy::core::address::Address;
-use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LbEndpoint};
 use weft_proto::google::protobuf::UInt32Value;
@@ -77,9 +76,7 @@ fn degraded_assignment(set: &ResourceSet, cluster: &str, addresses: &BTreeSet<Op
 
 fn address_of(endpoint: &LbEndpoint) -> Option<SocketAddr> {
     let HostIdentifier::Endpoint(host) = endpoint.host_identifier.as_ref()? else { return None };
-    let Address::SocketAddress(socket) = host.address.as_ref()?.address.as_ref()? else { return None };
-    let PortSpecifier::PortValue(port) = socket.port_specifier.as_ref()? else { return None };
-    Some(SocketAddr::new(socket.address.parse().ok()?, u16::try_from(*port).ok()?))
+    socket(host.address.as_ref())
 }
 
 #[cfg(test)]
@@ -91,6 +88,8 @@ mod tests {
     use weft_proto::envoy::cluster::Cluster;
     use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType};
     use weft_proto::envoy::core;
+    use weft_proto::envoy::core::address::Address;
+    use weft_proto::envoy::core::socket_address::PortSpecifier;
     use weft_proto::envoy::endpoint::cluster_load_assignment::Policy;
     use weft_proto::envoy::endpoint::{Endpoint, LocalityLbEndpoints};
 

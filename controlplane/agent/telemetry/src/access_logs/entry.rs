@@ -13,10 +13,10 @@ use weft_model::revocation::Holder;
 use weft_model::{ServiceName, Timestamp};
 use weft_names::{Identity, ServerName, SpiffeId};
 use weft_policy::observed::{Refusal, RefusedPair, ReportingProxy, RequestLine, TappedRequest};
+use weft_proto::address::socket;
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
 use weft_proto::envoy::access_log_entry::{AccessLogCommon, AccessLogType, HttpAccessLogEntry, TcpAccessLogEntry};
-use weft_proto::envoy::core::socket_address::PortSpecifier;
-use weft_proto::envoy::core::{Address, RequestMethod, address};
+use weft_proto::envoy::core::RequestMethod;
 use weft_state::StateView;
 use weft_xds::resources::agent_log::RULE_HEADER;
 
@@ -260,14 +260,6 @@ fn spiffe_id(common: &AccessLogCommon) -> Option<&str> {
 fn holder(common: &AccessLogCommon) -> Option<Holder> {
     let subject = &common.tls_properties.as_ref()?.peer_certificate_properties.as_ref()?.subject;
     subject.split(',').find_map(|part| Holder::parse(part.strip_prefix("OU=")?))
-}
-
-pub(super) fn socket(address: Option<&Address>) -> Option<SocketAddr> {
-    let address::Address::SocketAddress(socket) = address?.address.as_ref()? else {
-        return None;
-    };
-    let Some(PortSpecifier::PortValue(port)) = socket.port_specifier else { return None };
-    Some(SocketAddr::new(socket.address.parse::<IpAddr>().ok()?, port.try_into().ok()?))
 }
 
 fn rule(entry: &HttpAccessLogEntry) -> Option<&str> {

@@ -89,7 +89,7 @@ impl OutsideTable {
         now: Timestamp,
     ) -> Option<(Counterpart, IpAddr)> {
         let common = entry.common_properties.as_ref()?;
-        let called = super::entry::socket(common.downstream_local_address.as_ref())?;
+        let called = weft_proto::address::socket(common.downstream_local_address.as_ref())?;
         let address = called.ip().to_canonical();
         // A virtual address without a service is no host.
         if matches!(address, IpAddr::V4(ip) if ip.octets()[0] >= 240) {

@@ -8,9 +8,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use weft_proto::address::socket;
 use weft_proto::envoy::access_log_entry::AccessLogCommon;
-use weft_proto::envoy::core::socket_address::PortSpecifier;
-use weft_proto::envoy::core::{Address, address};
 use weft_proto::envoy::endpoint::{ClusterStats, UpstreamEndpointStats};
 use weft_resilience::Tally;
 use weft_resilience::health::{ServiceHealth, choose_target};
@@ -253,12 +252,6 @@ impl Endpoint {
             ..Tally::default()
         }
     }
-}
-
-fn socket(address: Option<&Address>) -> Option<SocketAddr> {
-    let address::Address::SocketAddress(socket) = address?.address.as_ref()? else { return None };
-    let PortSpecifier::PortValue(port) = socket.port_specifier.as_ref()? else { return None };
-    Some(SocketAddr::new(socket.address.parse().ok()?, (*port).try_into().ok()?))
 }
 
 #[cfg(test)]
