@@ -38,6 +38,18 @@ fn each_instance_has_one_row_for_all_callers() {
 }
 
 #[test]
+fn shed_requests_are_not_also_listed_as_errors() {
+    let reports = [
+        report("web-2", endpoint(SECOND, Failing, Ejected, 3)),
+        report("web-3", endpoint(None, Failing, NoAlternative, 6)),
+        SymptomReport { node: "n1".into(), id: "api-1".into(), shed: 9, ..SymptomReport::default() },
+    ];
+    let found = rows(&reports, &|_| true);
+    assert_eq!(found.len(), 1);
+    assert!(found[0].message.starts_with("api: api-1 on n1 is overloaded"));
+}
+
+#[test]
 fn only_lost_calls_make_a_fault() {
     let quiet = |seconds| SickEndpoint { quiet: Duration::from_secs(seconds), ..endpoint(SECOND, Failing, Probing, 5) };
     let cases = [

@@ -164,7 +164,10 @@ pub fn find(
             }
         }
     }
-    rows.extend(groups.into_iter().filter_map(|((target, subject), entries)| row(&locator, target, subject, &entries)));
+
+    let shedding: BTreeSet<_> = rows.iter().flat_map(|row| row.instances.clone()).collect();
+    let seen = groups.into_iter().filter_map(|((target, subject), entries)| row(&locator, target, subject, &entries));
+    rows.extend(seen.filter(|row| !is_explained_by(&shedding, row)));
 
     for row in &mut rows {
         row.instances.retain(|name| reads(&name.service) && allows(&permission::node(&name.node, AccessLevel::Read)));
@@ -198,6 +201,13 @@ fn overloaded(instance: InstanceName, shed: u64) -> SickRow {
         fault: true,
         ..SickRow::default()
     }
+}
+
+/// Envoy counts a shed request as an error, and so does a caller with an undeclared protocol.
+fn is_explained_by(shedding: &BTreeSet<InstanceName>, row: &SickRow) -> bool {
+    row.symptom == OpenEnum::Known(InstanceSymptom::Failing)
+        && row.is_local()
+        && row.instances.iter().any(|instance| shedding.contains(instance))
 }
 
 fn is_listed(endpoint: &SickEndpoint) -> bool {
