@@ -11,6 +11,7 @@ POST. A trial takes about 45 s. It needs root, iproute2, util-linux, nft and cur
 Settings:   default  a new cluster
             manual   the route of docs/book/resilience.md, with a timeout of 5 s
             retries  a route with two retries
+            bare     Envoy is started from its bootstrap, as by Nomad, and has no advisor
 Protocols:  http, grpc, tcp (a connection for each call), undeclared (HTTP with keep-alive, and no config entry)
 Columns:    failed   calls without a good answer, from the start of the fault; POST counts those that must not run twice
             slow     good answers that were late (see Scenario.slow)

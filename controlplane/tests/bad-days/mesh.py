@@ -81,6 +81,11 @@ def start_proxy(trial: Trial, machine: Machine) -> None:
     wait_until(lambda: machine.get("/v1/catalog/node/" + machine.name).get("Services"), f"{machine.name} joins", 0.5)
 
     role = ["--gateway", "mesh", "--proxy-id"] if machine.name.startswith("gateway") else ["--sidecar-for"]
+    if trial.settings == Settings.BARE:
+        path = machine.write("envoy.json", machine.run(program("weft"), "connect", "envoy", *role, machine.name, "--bootstrap"))
+        machine.start("proxy", program("envoy"), "--config-path", path, "--disable-hot-restart", "--concurrency", trial.threads)
+        return
+
     if trial.proxy == Proxy.ENVOY:
         binary = ["--envoy-binary", program("envoy"), "--ignore-envoy-compatibility"]
         args = ["envoy", *role, machine.name, *binary, "--", "--disable-hot-restart"]

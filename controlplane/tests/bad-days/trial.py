@@ -28,6 +28,7 @@ class Settings(StrEnum):
     DEFAULT = auto()
     MANUAL = auto()
     RETRIES = auto()
+    BARE = auto()
 
 
 class Layout(Enum):
@@ -114,5 +115,7 @@ class Trial:
         if scenario.load.users and not self.protocol.has_routes:
             return False
         if scenario.has_long_calls and self.settings == Settings.MANUAL:
+            return False
+        if self.settings == Settings.BARE and self.proxy != Proxy.ENVOY:
             return False
         return scenario.has_peer or self.proxy != Proxy.HAPROXY

@@ -8,10 +8,8 @@ use weft_resilience::wire::ADVISOR_CLUSTER;
 
 use super::endpoint;
 
-/// The advisor's cluster. The listeners refer to it even if there is no advisor, and it then has no endpoint.
-pub(super) fn cluster(socket: Option<&Path>) -> Value {
-    let endpoints = Vec::from_iter(socket.map(|path| Address::Unix(path.to_owned())));
-    let mut cluster = endpoint::http2_cluster(ADVISOR_CLUSTER, &endpoints);
+pub(super) fn cluster(socket: &Path) -> Value {
+    let mut cluster = endpoint::http2_cluster(ADVISOR_CLUSTER, &[Address::Unix(socket.to_owned())]);
     // Each held request has a stream.
     cluster["circuit_breakers"] = json!({ "thresholds": [{ "max_requests": 20_000 }] });
     cluster

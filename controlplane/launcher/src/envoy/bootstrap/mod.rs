@@ -81,7 +81,7 @@ pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value
 
     let mut bootstrap = json!({
         "admin": admin(settings),
-        "node": node(proxy),
+        "node": node(proxy, settings),
         "static_resources": static_resources(settings, &options),
         "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
         "dynamic_resources": dynamic_resources(settings),
@@ -175,7 +175,7 @@ impl Proxy {
     }
 }
 
-fn node(proxy: &Proxy) -> Value {
+fn node(proxy: &Proxy, settings: &EnvoySettings) -> Value {
     json!({
         "id": proxy.id,
         "cluster": proxy.service,
@@ -183,7 +183,7 @@ fn node(proxy: &Proxy) -> Value {
             "namespace": proxy.namespace(),
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
-            LISTENER_FORM: 7,
+            LISTENER_FORM: if settings.advisor.is_some() { 8 } else { 7 },
             weft_names::on_demand::METADATA: "",
         },
     })
@@ -200,7 +200,7 @@ fn static_resources(settings: &EnvoySettings, options: &Options) -> Value {
         clusters.push(static_listener::admin_cluster(settings.admin));
     }
     clusters.extend_from_slice(&options.clusters);
-    clusters.push(advisor::cluster(settings.advisor.as_deref()));
+    clusters.extend(settings.advisor.as_deref().map(advisor::cluster));
 
     let mut listeners: Vec<_> = options.exposed_pages.iter().map(static_listener::listener).collect();
     listeners.extend_from_slice(&options.listeners);

@@ -25,8 +25,9 @@ pub enum ListenerForm {
     /// Handshaking listeners that do less for each request: they lack the filter `weft.trial`, do not remove the headers
     /// that Envoy removes anyway, and match many callers with one regular expression.
     Lean,
-    /// Lean listeners that also mark undelivered requests, have TCP keep-alive, and can consult an advisor. The bootstrap
-    /// must have the advisor's cluster.
+    /// Lean listeners that also mark undelivered requests, and have TCP keep-alive.
+    Marking,
+    /// Marking listeners of an Envoy that has an advisor.
     Advised,
     /// The listeners of the built-in proxy: as needed, and reporting.
     BuiltInProxy,
@@ -54,6 +55,7 @@ impl ListenerForm {
             3 | 4 => Self::Tolerant,
             5 => Self::Handshaking,
             6 => Self::Lean,
+            7 => Self::Marking,
             _ => Self::LATEST,
         }
     }
@@ -61,13 +63,19 @@ impl ListenerForm {
     /// Whether listeners have all properties of [`Self::Tolerant`].
     #[must_use]
     pub const fn is_tolerant(self) -> bool {
-        matches!(self, Self::Tolerant | Self::Handshaking | Self::Lean | Self::Advised)
+        matches!(self, Self::Tolerant | Self::Handshaking | Self::Lean | Self::Marking | Self::Advised)
     }
 
     /// Whether listeners have all properties of [`Self::Lean`].
     #[must_use]
     pub const fn is_lean(self) -> bool {
-        matches!(self, Self::Lean | Self::Advised)
+        matches!(self, Self::Lean | Self::Marking | Self::Advised)
+    }
+
+    /// Whether listeners have all properties of [`Self::Marking`].
+    #[must_use]
+    pub const fn is_marking(self) -> bool {
+        matches!(self, Self::Marking | Self::Advised)
     }
 
     /// Whether listeners have all properties of [`Self::Advised`].
@@ -79,12 +87,12 @@ impl ListenerForm {
     /// Whether listeners have a filter for the handshakes of WebSockets. The built-in proxy needs none.
     #[must_use]
     pub const fn has_websocket_filter(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::Advised)
+        matches!(self, Self::Handshaking | Self::Lean | Self::Marking | Self::Advised)
     }
 
     /// Whether a listener can accept connections both with and without a header of the PROXY protocol.
     pub(super) const fn has_optional_proxy_header(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::Advised | Self::BuiltInProxy)
+        matches!(self, Self::Handshaking | Self::Lean | Self::Marking | Self::Advised | Self::BuiltInProxy)
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.
@@ -103,7 +111,7 @@ impl ListenerForm {
     /// those of the hosts outside the mesh.
     #[must_use]
     pub const fn reports_plain_callers(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::Advised | Self::BuiltInProxy)
+        matches!(self, Self::Handshaking | Self::Lean | Self::Marking | Self::Advised | Self::BuiltInProxy)
     }
 
     /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.

@@ -59,7 +59,11 @@ impl ListenerLimits {
     /// The limits that listeners of this form get. The built-in proxy keeps idle connections anyway.
     pub(super) fn in_form(self, form: ListenerForm) -> Self {
         match form {
-            ListenerForm::Tolerant | ListenerForm::Handshaking | ListenerForm::Lean | ListenerForm::Advised => self,
+            ListenerForm::Tolerant
+            | ListenerForm::Handshaking
+            | ListenerForm::Lean
+            | ListenerForm::Marking
+            | ListenerForm::Advised => self,
             ListenerForm::BuiltInProxy => Self { idle_ms: None, ..self },
             ListenerForm::AsNeeded | ListenerForm::Uniform | ListenerForm::Reporting | ListenerForm::Proxyless => {
                 Self::default()

@@ -14,6 +14,11 @@ use crate::routing::Balance;
 /// Envoy's own ejections only bridge the time until its advisor has judged an instance. They grow if they recur.
 const EJECTION_MS: u64 = 1000;
 
+/// Without an advisor, the first ejection is too short to overload the other instances. Envoy lengthens the next one only
+/// if it comes within an interval, so that must leave time for five errors.
+const UNADVISED_EJECTION_MS: u64 = 2000;
+const UNADVISED_INTERVAL_MS: u64 = 5000;
+
 /// What the clusters of upstreams need to know about a proxy that has the setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AdaptiveProxy {
@@ -62,9 +67,10 @@ pub(super) fn add_to_upstream(cluster: &mut Cluster, has_panic_threshold: bool, 
         Criteria::All
     };
 
-    if criteria == Criteria::All && cluster.protocol.is_http() && proxy.form.has_advisor() {
-        cluster.outliers.base_ejection_ms = Some(EJECTION_MS);
-        cluster.outliers.interval_ms = Some(EJECTION_MS);
+    if criteria == Criteria::All && cluster.protocol.is_http() && proxy.form.is_marking() {
+        let has_advisor = proxy.form.has_advisor();
+        cluster.outliers.base_ejection_ms = Some(if has_advisor { EJECTION_MS } else { UNADVISED_EJECTION_MS });
+        cluster.outliers.interval_ms = Some(if has_advisor { EJECTION_MS } else { UNADVISED_INTERVAL_MS });
         cluster.outliers.ignores_shed = true;
     }
 

@@ -50,7 +50,7 @@ impl Settings {
         }
         // The built-in proxy ignores this option, so the setting need not change its listeners.
         settings.counts_grpc_methods |= form == ListenerForm::BuiltInProxy;
-        settings.probes_clients = form.has_advisor();
+        settings.probes_clients = form.is_marking();
         settings
     }
 }

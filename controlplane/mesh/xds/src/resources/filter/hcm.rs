@@ -90,7 +90,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
 /// The headers with which a public listener explains its own replies.
 fn local_replies(spec: &Inbound) -> LocalReplyConfig {
     let mut config = rule::in_replies();
-    if spec.form.has_advisor() {
+    if spec.form.is_marking() {
         config.mappers.extend(marks::in_replies(&delivery_mark(&spec.service)));
     }
     config

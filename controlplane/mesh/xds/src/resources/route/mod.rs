@@ -57,7 +57,7 @@ pub(super) fn inbound(
     }
 
     // An application must not say that its own request was undelivered.
-    let removes_marks = inbound.is_adaptive || inbound.form.has_advisor();
+    let removes_marks = inbound.is_adaptive || inbound.form.is_marking();
     Resource::of(&RouteConfiguration {
         name: name.to_owned(),
         virtual_hosts: vec![host],
