@@ -168,9 +168,9 @@ impl Pair {
         self.proxies.iter().map(|proxy| stats::anonymous_mib(proxy.child.id())).sum()
     }
 
-    /// CPU time that both proxies have used.
+    /// CPU time that both proxies have used, with their helper processes.
     pub(super) fn cpu(&self) -> Duration {
-        self.proxies.iter().map(|proxy| stats::cpu(proxy.child.id())).sum()
+        self.proxies.iter().flat_map(|proxy| stats::with_children(proxy.child.id())).map(stats::cpu).sum()
     }
 }
 
@@ -194,16 +194,22 @@ pub(super) fn command(
         weft.args(["connect", "proxy"]).args(of).args(["--concurrency", "1"]).env("STATE_DIRECTORY", home);
         return Ok(weft);
     };
-    let printed = weft.args(["connect", "envoy"]).args(of).arg("--bootstrap").output()?;
+
+    weft.args(["connect", "envoy"]).args(of);
+    if matches!(kind, ProxyKind::Envoy(_) | ProxyKind::Http2Envoy(_)) {
+        // Only an Envoy that this command starts has an advisor.
+        weft.arg("--envoy-binary").arg(binary).args(["--", "--concurrency", "1", "--log-level", "error"]);
+        return Ok(weft);
+    }
+
+    let printed = weft.arg("--bootstrap").output()?;
     ensure!(
         printed.status.success(),
         "weft connect envoy --bootstrap failed: {}",
         String::from_utf8_lossy(&printed.stderr)
     );
     let mut config: serde_json::Value = serde_json::from_slice(&printed.stdout)?;
-    if !matches!(kind, ProxyKind::Envoy(_) | ProxyKind::Http2Envoy(_)) {
-        config["stats_sinks"] = json!([]);
-    }
+    config["stats_sinks"] = json!([]);
     if matches!(kind, ProxyKind::SilentEnvoy(_)) {
         // The same filters, without those for refusals and taps.
         config["node"]["metadata"]["listener_form"] = json!(1);
