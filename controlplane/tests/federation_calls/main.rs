@@ -12,6 +12,7 @@ mod enforced;
 mod failover;
 mod names;
 mod operations;
+mod paths;
 mod revoked;
 mod verify;
 mod year;

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use weft_names::gateway_path::{HASH_KEY, HASH_METADATA};
 use weft_proto::envoy::core::HealthStatus;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LbEndpoint};
+use weft_proto::google::protobuf::value::Kind;
 
 use crate::address::NetAddr;
 use crate::decode::Fault;
@@ -30,6 +32,16 @@ pub(crate) struct Endpoint {
     pub(crate) priority: u32,
     /// Whether the control plane regards the endpoint as healthy.
     pub(crate) is_healthy: bool,
+    /// Replaces the address in hash tables.
+    pub(crate) hash_key: Option<Arc<str>>,
+    /// If the endpoint is behind mesh gateways, its address only identifies it.
+    pub(crate) path: Option<Arc<GatewayPath>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct GatewayPath {
+    pub(crate) gateway: NetAddr,
+    pub(crate) server_name: String,
 }
 
 impl Endpoints {
@@ -64,12 +76,23 @@ impl Endpoints {
 }
 
 impl Endpoint {
+    /// A healthy endpoint with nothing but an address.
+    pub(crate) const fn at(address: NetAddr) -> Self {
+        Self { address, host: None, weight: 1, priority: 0, is_healthy: true, hash_key: None, path: None }
+    }
+
     fn read(wire: &LbEndpoint, priority: u32) -> Result<Self, Fault> {
         let Some(HostIdentifier::Endpoint(endpoint)) = &wire.host_identifier else {
             return Err("an endpoint has no address".to_owned());
         };
         let address = NetAddr::read(endpoint.address.as_ref())?;
+
+        let gateway = endpoint.additional_addresses.first().map(|gateway| NetAddr::read(gateway.address.as_ref()));
+        let path = gateway.transpose()?.map(|gateway| GatewayPath { gateway, server_name: endpoint.hostname.clone() });
+
         Ok(Self {
+            hash_key: hash_key(wire),
+            path: path.map(Arc::new),
             host: if let NetAddr::Name(host, _) = &address { Some(host.as_str().into()) } else { None },
             address,
             weight: wire.load_balancing_weight.map_or(1, |weight| weight.value).max(1),
@@ -83,4 +106,9 @@ impl Endpoint {
             },
         })
     }
+}
+
+fn hash_key(wire: &LbEndpoint) -> Option<Arc<str>> {
+    let value = wire.metadata.as_ref()?.filter_metadata.get(HASH_METADATA)?.fields.get(HASH_KEY)?;
+    if let Some(Kind::StringValue(key)) = &value.kind { Some(key.as_str().into()) } else { None }
 }

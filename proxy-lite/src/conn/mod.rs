@@ -108,6 +108,8 @@ pub(crate) struct Conn {
     pub(crate) called: Option<SocketAddr>,
     /// The source address that the client of a redirected connection has chosen.
     pub(crate) bound_source: Option<IpAddr>,
+    /// The endpoint that the client of a mesh gateway has chosen in its server name.
+    pub(crate) selector: Option<weft_names::gateway_path::Selector>,
     /// The load balancer that has named the remote address in a PROXY header.
     balancer: Option<Box<IpAddr>>,
     /// The client has announced that it sends nothing more, and its response is small enough to leave at once.
@@ -154,6 +156,7 @@ impl Conn {
             ends: None,
             called: None,
             bound_source: None,
+            selector: None,
             balancer: None,
             has_sent_all: false,
             is_last_message: false,

@@ -553,7 +553,8 @@ impl Assembler<'_> {
             return Ok(Arc::clone(previous));
         }
 
-        let stats = self.stats.cluster(name);
+        // The ring of a mesh gateway counts for the cluster with the same endpoints.
+        let stats = self.stats.cluster(weft_names::gateway_path::plain_cluster(name).as_deref().unwrap_or(name));
         stats.members(&endpoints.list);
         stats.set_health(balance.health_report());
         Ok(Arc::new(Target {

@@ -148,6 +148,8 @@ impl TestConfig {
     /// Sets the endpoints of a cluster, and assembles only what depends on them.
     pub(crate) fn endpoints(&mut self, cluster: &str, ports: &[u16]) {
         let endpoint = |port: &u16| Endpoint {
+            hash_key: None,
+            path: None,
             host: None,
             address: NetAddr::Ip(([127, 0, 0, 1], *port).into()),
             weight: 1,

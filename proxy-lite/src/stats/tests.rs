@@ -32,6 +32,8 @@ fn statistics_have_envoys_names() {
     let until = Instant::now() + Duration::from_secs(60);
     [1, 9].iter().for_each(|gone| calls.record_ejection(&address(*gone), until));
     calls.members(&[1, 2, 3].map(|port| Endpoint {
+        hash_key: None,
+        path: None,
         host: None,
         address: address(port),
         weight: 1,

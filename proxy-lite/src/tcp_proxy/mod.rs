@@ -7,6 +7,7 @@ mod outcomes;
 mod outside;
 mod plain_requests;
 mod streams;
+use weft_names::gateway_path::Selector;
 
 use std::cell::Cell;
 use std::ops::ControlFlow::{Break, Continue};
@@ -21,7 +22,7 @@ use tokio::task::spawn_local;
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
-use crate::config::{Discovery, Protocol};
+use crate::config::{Discovery, Endpoint, Protocol};
 use crate::conn::{Conn, Connection};
 use crate::filter::ClientAddresses;
 use crate::listener::{ActiveListener, ListenerHandle, Service, Tcp};
@@ -222,7 +223,11 @@ async fn serve_outside(
 fn choice_for(down: &Conn, log: &Log<'_>, tcp: &Tcp) -> Choice {
     let Some(ends @ (remote, _)) = down.ends else { return Choice::default() };
 
-    let hash = tcp.proxy.hashes_source.then(|| hash_of_source(remote.ip()));
+    let hash = if tcp.proxy.hashes_source {
+        Some(hash_of_source(remote.ip()))
+    } else {
+        down.selector.map(Selector::ring_hash)
+    };
     let port = if log.live.admission.keeps_called_port { down.called.map(|called| called.port()) } else { None };
     let client = Client { ends, has_identity: log.caller.is_some(), port, bound_source: down.bound_source };
     Choice { hash, client: Some(client), ..Choice::default() }
@@ -371,7 +376,7 @@ async fn serve_called(
     mut detection: Detection<'_>,
 ) -> Next {
     let Some(address) = down.called.map(NetAddr::Ip) else { return Next::Close };
-    let connected = connect(target, &address, None, Want::Raw, Client::bound(down)).await;
+    let connected = connect(target, &Endpoint::at(address.clone()), Want::Raw, Client::bound(down)).await;
     target.stats.connected(connected.is_ok());
     let mut up = match connected {
         Ok(Connected::Single(conn) | Connected::Shared { conn, .. }) => conn,

@@ -25,6 +25,7 @@ use crate::access_log::agent::{self, EgressEvent};
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;
 use crate::clock;
+use crate::config::Endpoint;
 use crate::conn::{Conn, HalfClose, tunnel};
 use crate::inspect::{INSPECTED_MAX, Unparsed, client_hello, host, proxy_header};
 use crate::listener::{ListenerHandle, Service, Tcp};
@@ -261,7 +262,7 @@ fn current_rules(current: &ListenerHandle) -> Option<Arc<Rules>> {
 }
 
 async fn open(target: &Target, address: SocketAddr, client: Option<Client>) -> Option<Conn> {
-    let connected = connect(target, &NetAddr::Ip(address), None, Want::Raw, client).await;
+    let connected = connect(target, &Endpoint::at(NetAddr::Ip(address)), Want::Raw, client).await;
     target.stats.connected(connected.is_ok());
     let connected =
         connected.inspect_err(|why| tracing::debug!("a connection to {address} cannot be forwarded: {why}"));

@@ -208,11 +208,12 @@ impl Identity {
         &self,
         stream: TcpStream,
         wanted: &Transport,
+        server_name: &str,
         protocols: Vec<Vec<u8>>,
     ) -> Result<TlsStream, HandshakeError> {
         // The server name is only sent (SNI), and not verified: the identity of the endpoint is its SPIFFE id.
         // rustls sends none for an IP address, which stands for a missing name.
-        let name = ServerName::try_from(weft_names::server_name::for_tls(&wanted.server_name));
+        let name = ServerName::try_from(weft_names::server_name::for_tls(server_name));
         let name = name.unwrap_or_else(|_| Ipv4Addr::UNSPECIFIED.into());
         let connecting = handshake::connect(stream, Arc::clone(&self.client), name, protocols);
         let (mut stream, certificates) = connecting.await?;

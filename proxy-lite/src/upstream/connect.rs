@@ -15,7 +15,7 @@ use super::pool::Want;
 use super::target::Target;
 use super::{bound_source, internal};
 use crate::address::NetAddr;
-use crate::config::{Protocol, Source};
+use crate::config::{Endpoint, Protocol, Source};
 use crate::conn::{Conn, Stream, prepare};
 use crate::inspect::proxy_header;
 use crate::stats::UpstreamEvent;
@@ -73,12 +73,11 @@ fn offered(target: &Target, want: Want) -> Vec<Vec<u8>> {
 /// a frozen process, and a mesh gateway accepts them for instances that it cannot reach.
 pub(crate) async fn connect(
     target: &Target,
-    address: &NetAddr,
-    host: Option<&str>,
+    endpoint: &Endpoint,
     want: Want,
     client: Option<Client>,
 ) -> Result<Connected, ConnectError> {
-    match timeout(target.cluster.connect_timeout, establish(target, address, host, want, client)).await {
+    match timeout(target.cluster.connect_timeout, establish(target, endpoint, want, client)).await {
         Ok(connected) => connected,
         Err(_) => {
             target.stats.happened(UpstreamEvent::ConnectTimeout);
@@ -91,11 +90,13 @@ pub(crate) async fn connect(
 /// cluster asks for them. The result says whether requests can share the connection as HTTP/2 streams.
 async fn establish(
     target: &Target,
-    address: &NetAddr,
-    host: Option<&str>,
+    endpoint: &Endpoint,
     want: Want,
     client: Option<Client>,
 ) -> Result<Connected, ConnectError> {
+    let address = endpoint.path.as_ref().map_or(&endpoint.address, |path| &path.gateway);
+    let host = endpoint.host.as_deref();
+
     let open = target.stats.connection();
     let source = target.cluster.source;
     let bound = client.and_then(|client| client.bound_source);
@@ -139,7 +140,8 @@ async fn establish(
     match (stream, &target.identity, &target.cluster.transport) {
         // The mesh's mutual TLS, in which ALPN selects the protocol.
         (Stream::Tcp(stream), Some(identity), Some(transport)) => {
-            let connected = identity.connect(stream, transport, offered(target, want)).await;
+            let server_name = endpoint.path.as_ref().map_or(&transport.server_name, |path| &path.server_name);
+            let connected = identity.connect(stream, transport, server_name, offered(target, want)).await;
             let stream = counted(target, connected)?;
             let agreed = stream.session.protocol.clone();
             let conn = Conn::new(Stream::Tls(Box::new(stream))).counted(open);

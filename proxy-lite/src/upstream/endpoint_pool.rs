@@ -421,7 +421,7 @@ impl Connecting {
         let load = Arc::clone(target.balance.load(endpoint));
         let begun = Instant::now();
         let endpoint = &target.endpoints.list[endpoint];
-        let connected = connect(&target, &endpoint.address, endpoint.host.as_deref(), want, pool.client).await;
+        let connected = connect(&target, endpoint, want, pool.client).await;
 
         target.stats.connected(connected.is_ok());
         // An endpoint that is marked as silent only gets requests if there is no other one.

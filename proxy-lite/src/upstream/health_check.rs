@@ -87,7 +87,7 @@ async fn request(
     if matches!(check.request, HealthRequest::Connect) {
         // A stream of an open connection would not show that the endpoint is gone.
         let checked = &target.endpoints.list[endpoint];
-        let connected = connect(target, &checked.address, checked.host.as_deref(), Want::Raw, None).await;
+        let connected = connect(target, checked, Want::Raw, None).await;
         let _connection = connected.map_err(CheckFailure::Connect)?;
         target.balance.load(endpoint).set_silent(false);
         return Ok(());

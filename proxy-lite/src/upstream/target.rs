@@ -52,7 +52,7 @@ impl Target {
         if let Some(called) = called
             && matches!(self.cluster.discovery, Discovery::Called)
         {
-            let only = Endpoint { address: NetAddr::Ip(called), host: None, weight: 1, priority: 0, is_healthy: true };
+            let only = Endpoint::at(NetAddr::Ip(called));
             let endpoints = Arc::new(Endpoints { list: vec![only], overprovisioning: 100 });
             return with_endpoints(Arc::clone(&endpoints), Balance::new(&self.cluster, &endpoints, None));
         }

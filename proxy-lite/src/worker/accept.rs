@@ -12,6 +12,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::{timeout, timeout_at};
+use weft_names::gateway_path::PathName;
 use weft_names::on_demand::WAIT_MS;
 
 use super::connection::{NewConnection, serve, serve_tcp};
@@ -261,8 +262,13 @@ async fn select_chain(new: &mut NewConnection, current: &ListenerHandle, shared:
         let Some(key) = key else { return (!live.closes_connections()).then(|| current.clone()) };
 
         if let Some(chain) = shared.chains.borrow().get(&config::Listener::of_chain_named(&live.name, key)) {
+            let path = PathName::parse(&name);
             if chain.get()?.is_by_server_name() {
-                new.target = Some(Arc::clone(shared.config.borrow().target(&name)?));
+                let cluster = path.map_or(name.as_str(), |path| path.cluster);
+                new.target = Some(Arc::clone(shared.config.borrow().target(cluster)?));
+                new.selector = path.map(|path| path.instance);
+            } else {
+                new.selector = path.map(|path| path.gateway);
             }
             return Some(chain.clone());
         }

@@ -1,5 +1,6 @@
 //! Serves a connection in its filter chain: shakes hands, detects the protocol, and closes a connection that a newer
 //! configuration no longer allows.
+use weft_names::gateway_path::Selector;
 
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
@@ -47,6 +48,7 @@ pub(super) struct NewConnection {
     pub(super) client: Option<Rc<Client>>,
     /// The cluster that the server name has selected.
     pub(super) target: Option<Arc<Target>>,
+    pub(super) selector: Option<Selector>,
     /// The handshake that has selected the filter chain is that of a probe.
     pub(super) is_probe: bool,
 }
@@ -63,6 +65,7 @@ impl NewConnection {
             deadline: clock::now() + limits.handshake_timeout,
             client: None,
             target: None,
+            selector: None,
             is_probe: false,
         }
     }
@@ -73,7 +76,7 @@ impl NewConnection {
 ///
 /// `live` is dropped before each long wait, so that an open connection does not keep an old configuration in memory.
 pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools: Rc<Pools>) {
-    let NewConnection { stream, remote, called, bound_source, balancer, deadline, client, target, .. } = new;
+    let NewConnection { stream, remote, called, bound_source, balancer, deadline, client, target, selector, .. } = new;
     let Some(live) = current.get() else { return };
     let Some(ends) = local_address(&stream, &live, called).map(|local| (remote, local)) else { return };
 
@@ -121,8 +124,9 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
 
     let certificates =
         if let Stream::Tls(tls) = &mut stream { std::mem::take(&mut tls.external_chain) } else { Vec::new() };
-    let conn =
+    let mut conn =
         Conn::of_client(stream, ends, called).with_source(bound_source).through(balancer).limited(client.as_ref());
+    conn.selector = selector;
     let suite = conn.tls().and_then(|session| session.suite);
     // Through this handle, the connection keeps the protocol that the listener has now: HTTP or TCP.
     let speaking = current.speaking(&live);

@@ -185,6 +185,9 @@ pub const INCARNATIONS: u32 = VERSION_0_5;
 /// and the revocation of an agent's token names its machine.
 pub const LAST_RESORT: u32 = VERSION_0_5;
 
+/// The feature level from which all servers configure mesh gateways so that callers can choose an instance.
+pub const GATEWAY_PATHS: u32 = VERSION_0_5;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers

@@ -11,6 +11,7 @@
 pub mod caller_address;
 pub mod cluster_name;
 pub mod detection;
+pub mod gateway_path;
 pub mod holder;
 pub mod namespace;
 mod network;

@@ -77,7 +77,7 @@ impl Endpoints {
             });
 
             let locality = container.locality.clone();
-            list.push(Endpoint { ip: socket.ip(), port: socket.port(), weight: container.weight, locality });
+            list.push(Endpoint { weight: container.weight, locality, ..Endpoint::at(socket.ip(), socket.port()) });
             list.sort();
         }
         seen

@@ -5,6 +5,7 @@
 use weft_model::config_entry::{Destination, Kind, ServiceDefaults};
 use weft_model::discovery_chain::{Target, digest};
 use weft_model::{ServiceName, Topic, TransparentTopic};
+use weft_names::gateway_path::RingKey;
 use weft_state::StateView;
 
 use crate::endpoints::{Endpoint, Endpoints, Named};
@@ -40,8 +41,14 @@ pub(crate) fn endpoints(view: &StateView<'_>, target: &Target) -> Option<Endpoin
     let mut endpoints = Endpoints::default();
     for (address, port, _) in subsets(&destination).filter(|(.., subset)| is_all || target.subset == *subset) {
         match address.parse() {
-            Ok(ip) => endpoints.list.push(Endpoint { ip, port, weight: 1, locality: None }),
-            Err(_) => endpoints.names.extend(host(address).map(|host| Named { host, port, weight: 1, locality: None })),
+            Ok(ip) => endpoints.list.push(Endpoint::at(ip, port)),
+            Err(_) => endpoints.names.extend(host(address).map(|host| Named {
+                host,
+                port,
+                weight: 1,
+                locality: None,
+                key: RingKey::default(),
+            })),
         }
     }
     let has_ranges = (is_all || target.subset == RANGES) && !destination.direct && destination.has_ranges();

@@ -12,10 +12,12 @@ use weft_model::health::{self, CheckStatus};
 use weft_model::peering::ADDRESS_CHECK;
 pub use weft_model::registration::OUTBOUND_ONLY;
 use weft_model::replication::{Listing, Origin};
+use weft_names::gateway_path::RingKey;
 use weft_state::wire::health::health_value;
 use weft_state::{Instance, StateView};
 
 use crate::bridges::ContainerEndpoint;
+use crate::gateway_paths::ring_key;
 use crate::mesh_gateways::{GatewayMode, described, origin};
 use crate::{Mesh, Notice, destinations, last_resort, queries};
 
@@ -44,6 +46,7 @@ pub struct Endpoint {
     /// The load balancing weight of the endpoint, at least 1.
     pub weight: u32,
     pub locality: Option<Locality>,
+    pub key: RingKey,
 }
 
 /// An endpoint whose address is a host name.
@@ -54,6 +57,7 @@ pub struct Named {
     /// The load balancing weight of the endpoint, at least 1.
     pub weight: u32,
     pub locality: Option<Locality>,
+    pub key: RingKey,
 }
 
 /// The address at which proxies call a service instance.
@@ -109,6 +113,13 @@ impl Network {
     /// The network that leads to the instances of an origin; `None` is this datacenter.
     pub(crate) const fn to(origin: Option<&Origin>) -> Self {
         if origin.is_some() { Self::Wan } else { Self::Lan }
+    }
+}
+
+impl Endpoint {
+    /// An endpoint that is only an address, and no instance of the catalog.
+    pub(crate) fn at(ip: IpAddr, port: u16) -> Self {
+        Self { ip, port, weight: 1, locality: None, key: RingKey::default() }
     }
 }
 
@@ -169,10 +180,10 @@ impl Endpoints {
 
             match place {
                 Ok(Place::Ip(ip, port)) => {
-                    by_address.entry((ip, port)).or_insert((weight, locality(service, node)));
+                    by_address.entry((ip, port)).or_insert((weight, locality(service, node), ring_key(&instance)));
                 }
                 Ok(Place::Name(host, port)) => {
-                    by_name.entry((host, port)).or_insert((weight, locality(service, node)));
+                    by_name.entry((host, port)).or_insert((weight, locality(service, node), ring_key(&instance)));
                 }
                 // Most containers publish no port, on purpose.
                 Err(_) if service.is_container() => {}
@@ -180,8 +191,8 @@ impl Endpoints {
             }
         }
 
-        let endpoint = |((ip, port), (weight, locality))| Endpoint { ip, port, weight, locality };
-        let named = |((host, port), (weight, locality))| Named { host, port, weight, locality };
+        let endpoint = |((ip, port), (weight, locality, key))| Endpoint { ip, port, weight, locality, key };
+        let named = |((host, port), (weight, locality, key))| Named { host, port, weight, locality, key };
         let list = by_address.into_iter().map(endpoint).collect();
         Self { list, names: by_name.into_iter().map(named).collect(), containers, notices, is_last_resort: false }
     }
@@ -282,7 +293,7 @@ fn applications(tier: Tier, view: &StateView<'_>, target: &Target) -> (Weighted,
     })
 }
 
-fn is_terminating_gateway(instance: &Instance) -> bool {
+pub(crate) fn is_terminating_gateway(instance: &Instance) -> bool {
     instance.service.value.kind == ServiceKind::TerminatingGateway
 }
 
@@ -340,6 +351,12 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         if mode == GatewayMode::Remote { remote.value.clone() } else { mesh.gateways(view, None).value.clone() };
     first_hop.is_last_resort |= direct.is_last_resort || remote.value.is_last_resort;
     first_hop
+}
+
+/// The endpoints of a target in another datacenter, as the gateways there see them.
+pub(crate) fn behind_gateways(view: &StateView<'_>, origin: &Origin, target: &Target) -> Endpoints {
+    let of_tier = |tier| Endpoints::of(instances_in(tier, view, Some(origin), target), &target.port, Network::Lan);
+    of_tier(Tier::Healthy).or_last_resort(|| of_tier(Tier::LastResort))
 }
 
 fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
@@ -447,7 +464,7 @@ fn plain(local: &Datacenter, target: &Target) -> Option<Endpoints> {
     let is_reachable = backend.port != 0 && (backend.datacenter.is_empty() || backend.datacenter == local.as_str());
     let called = backend.endpoints.iter().filter(|endpoint| is_reachable && is_near(selection, &endpoint.node));
     let addresses: BTreeSet<IpAddr> = called.filter_map(|endpoint| endpoint.address.parse().ok()).collect();
-    let list = addresses.into_iter().map(|ip| Endpoint { ip, port: backend.port, weight: 1, locality: None }).collect();
+    let list = addresses.into_iter().map(|ip| Endpoint::at(ip, backend.port)).collect();
     Some(Endpoints { list, ..Endpoints::default() })
 }
 
@@ -554,7 +571,7 @@ fn health_of(instance: &Instance) -> CheckStatus {
 
 /// The load balancing weight of an instance for its health status; `None` if proxies must not call the instance. With
 /// `only_passing`, they call no instance in the state warning.
-fn weight(instance: &Instance, only_passing: bool) -> Option<u32> {
+pub(crate) fn weight(instance: &Instance, only_passing: bool) -> Option<u32> {
     if instance.service.value.is_outbound_only() {
         return None;
     }

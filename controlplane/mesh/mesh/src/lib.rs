@@ -23,6 +23,7 @@ pub mod effective;
 pub mod endpoints;
 pub mod exposed_checks;
 pub mod gateway;
+pub mod gateway_paths;
 pub mod last_resort;
 mod literal_matches;
 pub mod memo;

@@ -19,6 +19,7 @@ use crate::destination_sample::DestinationSample;
 use crate::destinations;
 use crate::endpoints::{self, Endpoints};
 use crate::exposed_checks::{self, ExposedCheck};
+use crate::gateway_paths::{self, Reach};
 use crate::memo::{Derived, Memo};
 use crate::mesh_gateways::{self, GatewayMode};
 use crate::peers::ImportedRoutes;
@@ -89,6 +90,7 @@ pub struct Mesh {
     endpoints: Memo<(Target, GatewayMode), Endpoints>,
     imported_routes: Memo<(String, ServiceName), Option<Result<ImportedRoutes, String>>>,
     gateways: Memo<Option<Origin>, Endpoints>,
+    reaches: Memo<(Target, GatewayMode), Option<Reach>>,
     authorizations: Memo<(ServiceName, Protocol), Option<Authorization>>,
     exposed_checks: Memo<NodeName, Vec<ExposedCheck>>,
     http_routes: Memo<(ServiceName, ListenerForm), Mutex<HttpRoutes>>,
@@ -123,6 +125,7 @@ impl Mesh {
             endpoints: Memo::with_room(room),
             imported_routes: Memo::with_room(room),
             gateways: Memo::with_room(room),
+            reaches: Memo::with_room(room),
             authorizations: Memo::with_room(room),
             exposed_checks: Memo::with_room(room),
             http_routes: Memo::with_room(8),
@@ -141,6 +144,7 @@ impl Mesh {
         self.endpoints.sweep();
         self.imported_routes.sweep();
         self.gateways.sweep();
+        self.reaches.sweep();
         self.authorizations.sweep();
         self.exposed_checks.sweep();
     }
@@ -262,6 +266,11 @@ impl Mesh {
     /// The usable mesh gateways of another datacenter or a peer; with `None`, those of this datacenter.
     pub fn gateways(&self, view: &StateView<'_>, origin: Option<&Origin>) -> Arc<Derived<Endpoints>> {
         self.gateways.read(view, &origin.cloned(), |view| mesh_gateways::endpoints(view, origin))
+    }
+
+    /// What the paths to a target behind mesh gateways consist of.
+    pub fn reach(&self, view: &StateView<'_>, target: &Target, mode: GatewayMode) -> Arc<Derived<Option<Reach>>> {
+        self.reaches.read(view, &(target.clone(), mode), |view| gateway_paths::reach(self, view, target, mode))
     }
 
     /// The compiled intentions of a service with this protocol. `None` before the CA exists.

@@ -117,16 +117,21 @@ impl Datacenter {
 
     /// Starts an instance of a service whose answers begin with `answer`.
     pub async fn start_service_with(&mut self, name: &str, protocol: Protocol, proxy: ProxyKind, answer: &str) {
+        self.start_instance([name, name], protocol, proxy, answer).await;
+    }
+
+    /// The same with an ID that differs from the service's name.
+    pub async fn start_instance(&mut self, [name, id]: [&str; 2], protocol: Protocol, proxy: ProxyKind, answer: &str) {
         let backend = match protocol {
             Protocol::Tcp => Backend::tcp(answer).await,
             Protocol::Http | Protocol::Http2 | Protocol::Grpc => Backend::http(answer).await,
         };
         let sidecar = self.sidecar(&json!({"LocalServiceAddress": "127.0.0.1"}));
-        let check = json!({"CheckID": name, "TTL": "24h", "Status": "passing"});
-        let service = json!({"Name": name, "Port": backend.port, "Check": check, "Connect": sidecar});
+        let check = json!({"CheckID": id, "TTL": "24h", "Status": "passing"});
+        let service = json!({"Name": name, "ID": id, "Port": backend.port, "Check": check, "Connect": sidecar});
         self.put("/v1/agent/service/register", &service).await;
         self.backends.push(backend);
-        self.start_proxy(name, proxy, &format!("--sidecar-for {name}"));
+        self.start_proxy(id, proxy, &format!("--sidecar-for {id}"));
     }
 
     /// Starts the sidecar of a service that only calls others.

@@ -108,8 +108,9 @@ impl Balance {
         let endpoints = Arc::clone(&self.endpoints);
         let entries = move |members: &[usize]| {
             let entry = |index: &usize| {
-                let Endpoint { weight, address, .. } = endpoints.list.get(*index)?;
-                Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: *weight, address: address.to_string() })
+                let Endpoint { weight, address, hash_key, .. } = endpoints.list.get(*index)?;
+                let address = hash_key.as_deref().map_or_else(|| address.to_string(), str::to_owned);
+                Some(Entry { endpoint: u32::try_from(*index).ok()?, weight: *weight, address })
             };
             Vec::from_iter(members.iter().filter_map(entry))
         };

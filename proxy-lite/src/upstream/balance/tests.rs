@@ -25,11 +25,8 @@ fn cluster(policy: LbPolicy, slow_start: Option<SlowStartConfig>) -> Arc<Cluster
 /// Endpoints with these ports, each with its priority.
 fn endpoints(all: &[(u16, u32)]) -> Arc<Endpoints> {
     let endpoint = |(port, priority): &(u16, u32)| Endpoint {
-        host: None,
-        address: NetAddr::Ip(([127, 0, 0, 1], *port).into()),
-        weight: 1,
         priority: *priority,
-        is_healthy: true,
+        ..Endpoint::at(NetAddr::Ip(([127, 0, 0, 1], *port).into()))
     };
     Arc::new(Endpoints { list: all.iter().map(endpoint).collect(), overprovisioning: 140 })
 }

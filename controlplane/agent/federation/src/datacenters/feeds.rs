@@ -12,6 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use weft_base::backoff::Backoff;
 use weft_host::limits::COPIED_SERVICES_MAX;
 use weft_host::pool::Queue;
+use weft_mesh::gateway_paths::{forwards_paths, offer_paths};
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::names::WILDCARD;
@@ -252,6 +253,14 @@ impl Selection for MeshEndpoints {
             Listing::Connect(name) => view.connect_instances(name),
             Listing::Service(name) => view.instances(name),
         };
-        instances.iter().map(Instance::exported).collect()
+
+        let export = |instance: &Instance| {
+            let mut exported = instance.exported();
+            if *listing == Listing::MeshGateways && forwards_paths(view, &exported.service) {
+                offer_paths(&mut exported, &[]);
+            }
+            exported
+        };
+        instances.iter().map(export).collect()
     }
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use weft_mesh::gateway_paths::{forwards_paths, offer_paths, unreached_applications};
 use weft_mesh::memo::Memo;
 use weft_mesh::peers::{exported_target, local_target};
 use weft_mesh::{Mesh, last_resort};
@@ -221,7 +222,16 @@ impl Exported {
             let takes_calls = !served.is_empty() && (is_gateway_healthy || is_last_resort(view, instance));
             if takes_calls { as_last_resort(critical) } else { critical }
         };
-        gateways.iter().map(endpoint).collect()
+
+        let mut exported = Vec::from_iter(gateways.iter().map(endpoint));
+        if gateways.iter().all(|gateway| forwards_paths(view, &gateway.service.value))
+            && let Some(unreached) = unreached_applications(&self.mesh, view, name)
+        {
+            for gateway in &mut exported {
+                offer_paths(gateway, &unreached);
+            }
+        }
+        exported
     }
 }
 

@@ -419,6 +419,7 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
         if has_feature(weft_names::holder::NO_LUA_FEATURE) { RevokedSearch::Rules } else { RevokedSearch::Lua };
     let ignores_networks = listeners == ListenerForm::BuiltInProxy && !has_feature(weft_names::SOURCE_NETWORKS_FEATURE);
     let has_ipv6 = !has_feature(without_ipv6::FEATURE);
+    let has_paths = listeners != ListenerForm::BuiltInProxy || has_feature(weft_names::gateway_path::FEATURE);
     ProxyFeatures {
         key_holder,
         listeners,
@@ -427,6 +428,7 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
         revoked_form,
         revoked_search,
         has_ipv6,
+        has_paths,
     }
 }
 

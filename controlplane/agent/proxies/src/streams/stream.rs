@@ -51,6 +51,7 @@ pub(super) struct ProxyFeatures {
     pub(super) revoked_form: RevokedForm,
     pub(super) revoked_search: RevokedSearch,
     pub(super) has_ipv6: bool,
+    pub(super) has_paths: bool,
 }
 
 /// The resources of one xDS stream: implements [`source::Subscription`].
@@ -116,6 +117,7 @@ impl ProxyStream {
             revoked_form,
             revoked_search,
             has_ipv6,
+            has_paths,
         } = features;
         let has_revocable_leaves = shared.store.current().has_revocable_leaves();
 
@@ -123,6 +125,7 @@ impl ProxyStream {
         let compiler = ProxyCompiler::new(Arc::clone(&shared.resources), proxy.clone())
             .with_listeners(listeners)
             .with_ipv6(has_ipv6)
+            .with_paths(has_paths)
             .with_revoked_form(revoked_form)
             .with_revoked_search(revoked_search);
         let (compiler, leaf, held_leaf) = match key_holder {

@@ -219,6 +219,11 @@ impl Txn {
         if enables(PEER_ROUTES) && !self.state.federation.peerings.is_empty() {
             self.touch(Topic::Peerings);
         }
+        let has_importers = !self.state.federation.datacenters.is_empty() || !self.state.federation.peerings.is_empty();
+        if enables(weft_model::feature::GATEWAY_PATHS) && has_importers {
+            // A stored setting only now lets the mesh gateways offer paths.
+            self.touch(Topic::ConfigEntry(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned()));
+        }
         if enables(PRUNING) {
             self.begin_period();
         }

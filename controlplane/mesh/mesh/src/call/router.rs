@@ -24,7 +24,7 @@ use crate::{Mesh, Scope, effective, peers, queries, replicas};
 pub struct Router<'a> {
     pub view: &'a StateView<'a>,
     /// A cache of its own, because the state may be a candidate or a former one, and clients choose the names.
-    pub(super) mesh: Mesh,
+    pub(crate) mesh: Mesh,
     gateways: RefCell<BTreeMap<ServiceName, Rc<GatewayTables>>>,
     gateway_names: OnceCell<BTreeSet<ServiceName>>,
     gateway_calls: OnceCell<BTreeSet<Call>>,

@@ -56,6 +56,17 @@ pub struct Cluster {
     pub peer: Option<PeerService>,
     pub keeps_header_case: bool,
     pub resilience: Option<ClusterPolicy>,
+    pub paths: PathSupport,
+}
+
+/// Whether the endpoints of a cluster can be [paths](crate::gateway_paths).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PathSupport {
+    None,
+    /// The built-in proxy needs no setting for them.
+    BuiltIn,
+    /// Envoy has to take the server name from each endpoint.
+    HostNames,
 }
 
 /// A cluster that sends requests to the first of its members that has a healthy endpoint.
@@ -201,7 +212,7 @@ impl ClusterId {
 }
 
 /// The place of a proxy: its own, else that of its node.
-fn locality(view: &StateView<'_>, proxy: &ProxyId) -> Option<Locality> {
+pub(crate) fn locality(view: &StateView<'_>, proxy: &ProxyId) -> Option<Locality> {
     let of_service = view.own_service(&proxy.node, &proxy.id).and_then(|service| Locality::read(&service.value.meta));
     of_service.or_else(|| Locality::read(&view.node(&proxy.node)?.value.meta))
 }
@@ -337,7 +348,9 @@ impl ClusterSet<'_> {
         }
 
         let id = self.id(target, &destination.policy).without_place();
-        AggregateCluster { id, members, retry_budget: self.upstream.retry_budget }
+        let budgets = members.iter().map(|member| self.by_name[&member.without_place()].cluster.retry_budget);
+        let retry_budget = budgets.max().unwrap_or_default();
+        AggregateCluster { id, members, retry_budget }
     }
 
     /// Adds a cluster with the settings of the upstream and of its target, unless the set already has its name.
@@ -375,9 +388,14 @@ impl ClusterSet<'_> {
             peer: remote.and_then(|remote| remote.peer.clone()),
             keeps_header_case: upstream.keeps_header_case,
             resilience: None,
+            paths: PathSupport::None,
         };
         if let Some(proxy) = upstream.adaptive {
             resilience::add_to_upstream(&mut cluster, policy.panic_percent.is_some(), proxy);
+            // The user's own cluster may have other endpoints.
+            if cluster.id.gateway != GatewayMode::None && upstream.cluster_json.is_none() {
+                resilience::prepare_for_paths(&mut cluster, proxy);
+            }
         }
         self.by_name.insert(name, PlannedCluster { cluster, has_failover });
     }

@@ -124,6 +124,7 @@ pub(super) fn patched(part: Part, patches: &[PropertyPatch]) -> Part {
         | Part::Aggregate(_)
         | Part::MeshGateway(_)
         | Part::Hop(_)
+        | Part::Paths(..)
         | Part::Proxyless(_)
         | Part::Endpoints(_) => return part,
     };

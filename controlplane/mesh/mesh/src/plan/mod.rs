@@ -34,7 +34,7 @@ mod peers;
 mod proxyless;
 mod rate_limits;
 mod remote_targets;
-mod resilience;
+pub(crate) mod resilience;
 mod server_names;
 mod sidecar;
 mod telemetry;
@@ -61,7 +61,10 @@ use filters::Extensions;
 pub use application::{LocalApp, ProxyProtocol, Source, hides_callers};
 pub use authorizer::{AuthorizationService, Authorizer, CheckHeaders, LocalAuthorizer};
 pub use closed_ports::closed_ports;
-pub use cluster::{AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, RetryBudget};
+pub(crate) use cluster::locality;
+pub use cluster::{
+    AggregateCluster, Cluster, ClusterId, ConnectionPool, Limits, OutlierDetection, PathSupport, RetryBudget,
+};
 pub use denied::{called_service, denying_rule};
 pub use destinations::{CalledHosts, NetworkChain};
 pub use detection::detects_protocols;
@@ -113,7 +116,7 @@ pub struct Plan {
     /// The service that the proxy represents. Its certificate has the identity of this service.
     pub service: ServiceName,
     pub parts: BTreeSet<Part>,
-    registration: Arc<Service>,
+    pub(crate) registration: Arc<Service>,
     /// The certificates that a gateway needs besides that of its service, also those that are withheld.
     pub leaves: BTreeSet<LeafRequest>,
     /// Settings of the proxy's registration that are ignored or replaced.
@@ -178,6 +181,8 @@ pub enum Part {
     Aggregate(Arc<AggregateCluster>),
     /// The endpoints of a cluster.
     Endpoints(ClusterId),
+    /// Replaces [`Self::Endpoints`] for a target behind mesh gateways.
+    Paths(Box<ClusterId>, crate::gateway_paths::PathChoice),
     /// A part that only ingress, API and terminating gateways have.
     Gateway(Arc<GatewayPart>),
     /// A listener of a mesh gateway.
@@ -270,6 +275,18 @@ impl Part {
     #[must_use]
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
         if let Self::Cluster(cluster) = self.inner() { Some(cluster) } else { None }
+    }
+
+    /// The cluster whose endpoints this part describes.
+    #[must_use]
+    pub fn endpoints_of(&self) -> Option<&ClusterId> {
+        if let Self::Paths(id, _) = self {
+            Some(id)
+        } else if let Self::Endpoints(id) = self {
+            Some(id)
+        } else {
+            None
+        }
     }
 
     /// The address on which this part listens, and a description of the listener.

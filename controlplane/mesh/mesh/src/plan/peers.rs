@@ -33,7 +33,7 @@ pub struct PeerService {
 
 impl PeerService {
     /// `None` if the target is not at a known peer.
-    pub(super) fn of(view: &StateView<'_>, target: &Target) -> Option<Self> {
+    pub(crate) fn of(view: &StateView<'_>, target: &Target) -> Option<Self> {
         let peer = Some(&target.peer).filter(|name| !name.is_empty()).and_then(|name| view.peer(name))?;
         let to = peers::routed_target(target);
         Some(Self {

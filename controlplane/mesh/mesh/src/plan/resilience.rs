@@ -8,7 +8,7 @@ use weft_resilience::health::Criteria;
 use weft_resilience::wire::ClusterPolicy;
 use weft_state::StateView;
 
-use super::{Cluster, ListenerForm, Listeners, OutlierDetection, RetryBudget};
+use super::{Cluster, ListenerForm, Listeners, OutlierDetection, PathSupport, RetryBudget};
 use crate::routing::Balance;
 
 /// Envoy's own ejections only bridge the time until its advisor has judged an instance. They grow if they recur.
@@ -18,6 +18,10 @@ const EJECTION_MS: u64 = 1000;
 /// if it comes within an interval, so that must leave time for five errors.
 const UNADVISED_EJECTION_MS: u64 = 2000;
 const UNADVISED_INTERVAL_MS: u64 = 5000;
+
+/// Behind mesh gateways: how many paths the built-in proxy compares, and how many requests Envoy may always retry at once.
+const PATH_CHOICES: u32 = 6;
+const PATH_RETRIES: u32 = 64;
 
 /// What the clusters of upstreams need to know about a proxy that has the setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +40,7 @@ impl AdaptiveProxy {
 }
 
 /// Whether a proxy with this `Config` adapts to the outcomes of its calls.
-pub(super) fn is_on(view: &StateView<'_>, config: &Map<String, Value>) -> bool {
+pub(crate) fn is_on(view: &StateView<'_>, config: &Map<String, Value>) -> bool {
     view.resolve_for(&ADAPTIVE_RESILIENCE, config).value
 }
 
@@ -86,6 +90,23 @@ pub(super) fn add_to_upstream(cluster: &mut Cluster, has_panic_threshold: bool, 
     });
 }
 
-const fn uses_hash(balance: Balance) -> bool {
+/// A lost mesh gateway takes half of a caller's paths at once.
+pub(super) fn prepare_for_paths(cluster: &mut Cluster, proxy: AdaptiveProxy) {
+    if proxy.form == ListenerForm::BuiltInProxy {
+        cluster.paths = PathSupport::BuiltIn;
+        if let Balance::LeastRequest { choices, .. } = &mut cluster.balance {
+            *choices = (*choices).max(PATH_CHOICES);
+        }
+        return;
+    }
+
+    // More choices would not help Envoy, for which an endpoint is idle while requests wait for its connection.
+    cluster.paths = PathSupport::HostNames;
+    if cluster.retry_budget == RetryBudget::default() {
+        cluster.retry_budget.min_retries = Some(PATH_RETRIES);
+    }
+}
+
+pub(crate) const fn uses_hash(balance: Balance) -> bool {
     matches!(balance, Balance::RingHash { .. } | Balance::Maglev)
 }

@@ -127,7 +127,7 @@ impl BuiltParts {
     /// The clusters with an endpoint that has a host name.
     fn with_names(&self) -> BTreeSet<ClusterId> {
         let parts = self.parts.iter().filter(|(_, built)| built.value.has_names);
-        parts.filter_map(|(part, _)| if let Part::Endpoints(id) = &**part { Some(id.clone()) } else { None }).collect()
+        parts.filter_map(|(part, _)| part.endpoints_of().cloned()).collect()
     }
 
     fn update_topics(&mut self) {

@@ -170,7 +170,8 @@ fn health_check(check: &plan::HealthCheck, spec: &Spec) -> HealthCheck {
 /// The cluster for a target of an upstream with instances whose address is a host name. Envoy resolves the names
 /// itself, because endpoints over EDS must be IP addresses.
 pub(super) fn target_by_name(spec: &Spec, rules: &TlsRules, trust_domain: &str, endpoints: &Endpoints) -> Resource {
-    let cluster = verified(spec, rules, trust_domain);
+    // These host names are no server names.
+    let cluster = verified(&Spec { paths: plan::PathSupport::None, ..spec.clone() }, rules, trust_domain);
     Resource::of(&Cluster {
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into())),
         dns_lookup_family: DnsLookupFamily::V4Preferred.into(),
@@ -245,10 +246,10 @@ pub(super) fn by_name(dns: DnsDiscovery, endpoints: &Endpoints) -> DiscoveryType
 
 /// A cluster of a mesh gateway, without TLS. It resolves the host names among its `own` endpoints; without these, its
 /// endpoints come over EDS.
-pub(super) fn plain(name: &str, discovery: DiscoveryType, own: Option<ClusterLoadAssignment>) -> Resource {
+pub(super) fn plain(name: &str, discovery: DiscoveryType, own: Option<ClusterLoadAssignment>) -> Cluster {
     // Envoy counts connections that are being opened as waiting requests.
     let limits = Limits { max_pending_requests: Some(u32::MAX), ..Limits::default() };
-    Resource::of(&Cluster {
+    Cluster {
         name: name.to_owned(),
         alt_stat_name: format!("{name}."),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(discovery.into())),
@@ -261,7 +262,7 @@ pub(super) fn plain(name: &str, discovery: DiscoveryType, own: Option<ClusterLoa
         common_lb_config: Some(common_lb_config(GATEWAY_PANIC_PERCENT)),
         upstream_connection_options: Some(connection_options(&ConnectionPool::default())),
         ..Cluster::default()
-    })
+    }
 }
 
 /// The cluster of a target with failover targets, over their clusters.
@@ -295,14 +296,7 @@ fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
     let target = &spec.id.target;
 
     // Backends without a sidecar are called without TLS.
-    let transport_socket = if target.is_plain() {
-        None
-    } else if let Some(service) = &spec.peer {
-        Some(tls::to_peer(rules, spec.protocol, &target.peer, service))
-    } else {
-        let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
-        Some(tls::upstream(rules, spec.protocol, &target.sni(trust_domain), &identity))
-    };
+    let transport_socket = if target.is_plain() { None } else { Some(tls::to_target(rules, spec, trust_domain)) };
 
     // HTTP/2 clusters have their pings in the protocol options instead.
     let metadata = match spec.protocol {

@@ -14,9 +14,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use weft_mesh::effective::is_transparent;
+use weft_mesh::gateway_paths::give_paths;
 use weft_mesh::memo::Derived;
 use weft_mesh::plan::{
-    Asked, LeafRequest, ListenerForm, is_on_demand, is_on_demand_after_restart, plan_without, without_ipv6,
+    Asked, LeafRequest, ListenerForm, ignore_selectors, is_on_demand, is_on_demand_after_restart, plan_without,
+    without_ipv6,
 };
 use weft_mesh::revoked::{RevokedForm, RevokedSearch, RootsWithRevoked};
 use weft_mesh::{Notice, Part, Plan, ProxyId};
@@ -41,6 +43,7 @@ pub struct ProxyCompiler {
     revoked_form: RevokedForm,
     revoked_search: RevokedSearch,
     has_ipv6: bool,
+    has_paths: bool,
     /// `None`: the proxy is no sidecar.
     group: Option<Arc<Derived<Group>>>,
     of_group: Arc<GroupResources>,
@@ -103,6 +106,7 @@ impl ProxyCompiler {
             revoked_form: RevokedForm::default(),
             revoked_search: RevokedSearch::default(),
             has_ipv6: true,
+            has_paths: true,
             group: None,
             of_group: Arc::default(),
             is_sharing: false,
@@ -152,6 +156,12 @@ impl ProxyCompiler {
     #[must_use]
     pub fn with_ipv6(self, has_ipv6: bool) -> Self {
         Self { has_ipv6, ..self }
+    }
+
+    /// Sets whether the proxy knows paths through mesh gateways, which is the default.
+    #[must_use]
+    pub fn with_paths(self, has_paths: bool) -> Self {
+        Self { has_paths, ..self }
     }
 
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
@@ -378,6 +388,11 @@ impl ProxyCompiler {
             let roots = RootsWithRevoked::replacing(all, self.revoked_form);
             parts.retain(|part| !matches!(part, Part::Roots | Part::TrustBundle(_)));
             parts.extend(roots);
+        }
+        if !self.has_paths {
+            ignore_selectors(&mut parts);
+        } else if let Some(plan) = &self.plan {
+            give_paths(plan, &mut parts, self.of_group.parts.planned().take_while(|_| self.is_sharing));
         }
         if self.revoked_search != RevokedSearch::default() {
             for mut part in std::mem::take(&mut parts) {

@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use weft_mesh::endpoints::{Endpoint, Endpoints};
+use weft_mesh::gateway_paths::Path;
 use weft_mesh::plan::ClusterId;
 use weft_model::catalog::Locality;
-use weft_proto::envoy::core::{Address, HealthStatus};
+use weft_names::gateway_path::{HASH_KEY, HASH_METADATA, RingKey};
+use weft_proto::envoy::core::{Address, HealthStatus, Metadata};
 use weft_proto::envoy::endpoint::cluster_load_assignment::Policy;
+use weft_proto::envoy::endpoint::endpoint::{AdditionalAddress, HealthCheckConfig};
 use weft_proto::envoy::endpoint::{
     ClusterLoadAssignment, Endpoint as Host, LbEndpoint, LocalityLbEndpoints, lb_endpoint,
 };
+use weft_proto::google::protobuf::{Struct, Value, value};
 
 use super::common::{ip_address, socket, uint};
 use crate::set::{Resource, Version};
@@ -23,6 +27,43 @@ const UNTIL_THE_LAST: u32 = 100_000;
 pub(super) fn assignment(cluster: &ClusterId, name: &str, endpoints: &Endpoints) -> Resource {
     let assignment = load_assignment(Some(cluster), name, endpoints.list.iter().map(host));
     Resource::of(&rank_last_resort(assignment, cluster, endpoints))
+}
+
+/// The endpoints of a cluster whose calls pass the `gateways`.
+pub(super) fn of_paths(cluster: &ClusterId, name: &str, gateways: &Endpoints, paths: &[Path]) -> Resource {
+    let hosts = paths.iter().map(|path| (path.locality.as_ref(), path_host(path)));
+    Resource::of(&rank_last_resort(load_assignment(Some(cluster), name, hosts), cluster, gateways))
+}
+
+/// Envoy tells endpoints apart by their first address, and connects to the first that works.
+fn path_host(path: &Path) -> LbEndpoint {
+    let address = |socket: SocketAddr| Some(ip_address(socket.ip(), socket.port()));
+    let host = Host {
+        address: address(path.address),
+        additional_addresses: vec![AdditionalAddress { address: address(path.gateway) }],
+        health_check_config: Some(HealthCheckConfig { address: address(path.gateway), ..HealthCheckConfig::default() }),
+        hostname: path.server_name.clone(),
+        ..Host::default()
+    };
+    LbEndpoint {
+        host_identifier: Some(lb_endpoint::HostIdentifier::Endpoint(host)),
+        load_balancing_weight: Some(uint(path.weight)),
+        metadata: Some(hash_key(path.session_key)),
+        ..LbEndpoint::default()
+    }
+}
+
+/// The endpoints of a mesh gateway's ring. They have equal weights, so that each has exactly one point on it.
+pub(super) fn on_ring(name: &str, endpoints: &Endpoints) -> ClusterLoadAssignment {
+    let with_ip = endpoints.list.iter().map(|endpoint| (endpoint.key, ip_address(endpoint.ip, endpoint.port)));
+    let with_name = endpoints.names.iter().map(|named| (named.key, socket(&named.host, named.port)));
+    let host = |(key, address)| (None, LbEndpoint { metadata: Some(hash_key(key)), ..lb_endpoint(address, 1) });
+    load_assignment(None, name, with_ip.chain(with_name).map(host))
+}
+
+fn hash_key(key: RingKey) -> Metadata {
+    let fields = [(HASH_KEY.to_owned(), Value { kind: Some(value::Kind::StringValue(key.to_string())) })].into();
+    Metadata { filter_metadata: [(HASH_METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
 }
 
 /// The endpoints of a cluster that resolves host names itself, including those with a host name.

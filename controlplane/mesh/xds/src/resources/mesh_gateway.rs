@@ -1,21 +1,32 @@
 //! Builds the listeners and clusters of a mesh gateway, which forwards TLS connections by their server name.
 
 use weft_mesh::endpoints::Endpoints;
-use weft_mesh::plan::{ConnectionFilter, Hop, MeshGatewayListener, SniChain};
+use weft_mesh::plan::{Hop, ListenerForm, MeshGatewayListener, SniChain};
+use weft_mesh::routing::Balance;
 use weft_mesh::settings::Settings;
+use weft_names::gateway_path::{HASHED_HOST, PATTERN, plain_cluster};
+use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::cluster::cluster::DiscoveryType;
+use weft_proto::envoy::endpoint::ClusterLoadAssignment;
+use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUpstream;
 use weft_proto::envoy::filter::network::sni_cluster::SniCluster;
 use weft_proto::envoy::filter::network::tcp_proxy::TcpProxy;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
+use weft_proto::envoy::kind::HashPolicy;
+use weft_proto::envoy::kind::hash_policy::{FilterState, PolicySpecifier};
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, filter::ConfigType};
 use weft_proto::{Any, any};
 
 use super::common::CONNECT_ATTEMPTS;
 use super::common::{bind_address, uint};
-use super::filter::connection;
+use super::filter::{connection, set_filter_state};
 use super::listener::{client_keepalive, tls_inspector};
 use super::{access_log, cluster, endpoint};
 use crate::set::Resource;
+
+/// A filter state that Envoy can hash. Only clusters of the type `ORIGINAL_DST` would take it for an address.
+const SELECTOR_STATE: &str = "envoy.network.transport_socket.original_dst_address";
+const CLUSTER_STATE: &str = "envoy.tcp_proxy.cluster";
 
 pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resource {
     let chains = spec.chains.iter().map(|(server_name, chain)| FilterChain {
@@ -24,7 +35,7 @@ pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resou
             server_names: vec![server_name.clone()],
             ..FilterChainMatch::default()
         }),
-        filters: filters(chain, &spec.filters, settings),
+        filters: filters(chain, spec, settings),
         ..FilterChain::default()
     });
     Resource::of(&Listener {
@@ -38,34 +49,80 @@ pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resou
     })
 }
 
-/// The cluster of a hop and its endpoints. If an endpoint has a host name, the cluster contains them.
+/// The clusters of a hop, and their endpoints.
 pub(super) fn hop(hop: &Hop, endpoints: &Endpoints) -> Vec<Resource> {
-    let assignment = endpoint::unordered(&hop.name, endpoints);
+    let (plain, assignment) = with_endpoints(hop, endpoints, endpoint::unordered(&hop.name, endpoints));
+    let mut resources = Vec::from_iter(std::iter::once(Resource::of(&plain)).chain(assignment));
+
+    if let Some(name) = &hop.ring {
+        let (ring, assignment) = with_endpoints(hop, endpoints, endpoint::on_ring(name, endpoints));
+        let (policy, lb_config) = cluster::balancer(Balance::RingHash { min_size: Some(1), max_size: None });
+        resources.push(Resource::of(&Cluster {
+            alt_stat_name: plain.alt_stat_name,
+            lb_policy: policy.into(),
+            lb_config,
+            // The caller judges the endpoint, and must not get another one unnoticed.
+            outlier_detection: None,
+            ..ring
+        }));
+        resources.extend(assignment);
+    }
+    resources
+}
+
+/// A cluster and its endpoints. If an endpoint has a host name, the cluster contains them.
+fn with_endpoints(hop: &Hop, endpoints: &Endpoints, assignment: ClusterLoadAssignment) -> (Cluster, Option<Resource>) {
+    let name = assignment.cluster_name.clone();
     if endpoints.names.is_empty() {
-        vec![cluster::plain(&hop.name, DiscoveryType::Eds, None), Resource::of(&assignment)]
+        (cluster::plain(&name, DiscoveryType::Eds, None), Some(Resource::of(&assignment)))
     } else {
-        vec![cluster::plain(&hop.name, cluster::by_name(hop.dns, endpoints), Some(assignment))]
+        (cluster::plain(&name, cluster::by_name(hop.dns, endpoints), Some(assignment)), None)
     }
 }
 
-fn filters(chain: &SniChain, first: &[ConnectionFilter], settings: &Settings) -> Vec<Filter> {
-    let proxy = |stat_prefix: &str, cluster: &str| {
-        let proxy = TcpProxy {
-            stat_prefix: stat_prefix.to_owned(),
-            cluster_specifier: Some(ClusterSpecifier::Cluster(cluster.to_owned())),
-            max_connect_attempts: Some(uint(CONNECT_ATTEMPTS)),
-            access_log: access_log::of_filter(settings.access_log.as_ref()),
-            ..TcpProxy::default()
-        };
-        filter("envoy.filters.network.tcp_proxy", any(&proxy))
-    };
-    match chain {
-        SniChain::Cluster(cluster) => connection::before(first, proxy(&format!("mesh_gateway.{cluster}"), cluster)),
-        SniChain::ByServerName => {
-            let by_name = filter("envoy.filters.network.sni_cluster", any(&SniCluster {}));
-            [vec![by_name], connection::before(first, proxy("mesh_gateway_local", ""))].concat()
+fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) -> Vec<Filter> {
+    let (stat_prefix, cluster) = match chain {
+        SniChain::Cluster(name) | SniChain::ToGateway(name) => {
+            (format!("mesh_gateway.{}", plain_cluster(name).as_ref().unwrap_or(name)), name.clone())
         }
+        SniChain::ByServerName | SniChain::ToInstance => ("mesh_gateway_local".to_owned(), String::new()),
+    };
+
+    // The built-in proxy reads the name of a path without a filter.
+    let is_path = matches!(chain, SniChain::ToInstance | SniChain::ToGateway(_));
+    let needs_path_filter = is_path && spec.form != ListenerForm::BuiltInProxy;
+    let mut filters = Vec::new();
+    if needs_path_filter {
+        filters.push(read_path(chain));
+    } else if cluster.is_empty() {
+        filters.push(filter("envoy.filters.network.sni_cluster", any(&SniCluster {})));
     }
+
+    let by_selector = PolicySpecifier::FilterState(FilterState { key: SELECTOR_STATE.to_owned() });
+    let proxy = TcpProxy {
+        stat_prefix,
+        cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
+        hash_policy: Vec::from_iter(needs_path_filter.then_some(HashPolicy { policy_specifier: Some(by_selector) })),
+        max_connect_attempts: Some(uint(if is_path { 1 } else { CONNECT_ATTEMPTS })),
+        access_log: access_log::of_filter(settings.access_log.as_ref()),
+        ..TcpProxy::default()
+    };
+    filters.extend(connection::before(&spec.filters, filter("envoy.filters.network.tcp_proxy", any(&proxy))));
+    filters
+}
+
+/// Takes the selector, and for an instance also the cluster, from the server name.
+fn read_path(chain: &SniChain) -> Filter {
+    let group = |number: u8| format!(r"%CEL(re.extract(connection.requested_server_name, '{PATTERN}', r'\{number}'))%");
+    let is_to_instance = *chain == SniChain::ToInstance;
+    let selector = format!("{HASHED_HOST}{}", group(if is_to_instance { 1 } else { 2 }));
+    let cluster = group(3);
+
+    let mut values = vec![(SELECTOR_STATE, selector.as_str(), SharedWithUpstream::None)];
+    if is_to_instance {
+        values.push((CLUSTER_STATE, cluster.as_str(), SharedWithUpstream::None));
+    }
+    set_filter_state::filter(&values)
 }
 
 fn filter(name: &str, config: Any) -> Filter {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use weft_mesh::plan::{Cluster, Inbound, Passthrough, TrustBundle};
+use weft_mesh::gateway_paths::PathChoice;
+use weft_mesh::plan::{Cluster, ClusterId, Inbound, Passthrough, TrustBundle};
 use weft_mesh::{Mesh, Notice, Part, names};
 use weft_state::StateView;
 
@@ -92,14 +93,30 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
 
         Part::Proxyless(part) => super::proxyless::build(mesh, view, part, domain),
         Part::Patched(patched) => property_override::apply(&build(mesh, view, &patched.part), patched),
-        Part::Endpoints(cluster) => {
-            let endpoints = mesh.endpoints_through(view, &cluster.target, cluster.gateway);
-            let notices = endpoints.value.notices.clone();
-            let has_names = !endpoints.value.names.is_empty();
-            let seen = endpoints.value.seen_from(cluster.bridges.as_deref());
-            Built { notices, has_names, ..Built::of([endpoint::assignment(cluster, &cluster.name(domain), &seen)]) }
-        }
+        Part::Endpoints(cluster) => endpoints(mesh, view, cluster, None, domain),
+        Part::Paths(cluster, choice) => endpoints(mesh, view, cluster, Some(*choice), domain),
     }
+}
+
+/// Builds the endpoints of a cluster: with a `choice`, its paths through mesh gateways, if those offer any.
+fn endpoints(
+    mesh: &Mesh,
+    view: &StateView<'_>,
+    cluster: &ClusterId,
+    choice: Option<PathChoice>,
+    domain: &str,
+) -> Built {
+    let name = cluster.name(domain);
+    let endpoints = &mesh.endpoints_through(view, &cluster.target, cluster.gateway).value;
+
+    let assignment = if let Some(choice) = choice
+        && let Some(reach) = &mesh.reach(view, &cluster.target, cluster.gateway).value
+    {
+        endpoint::of_paths(cluster, &name, endpoints, &reach.paths(choice, cluster.near.as_ref()))
+    } else {
+        endpoint::assignment(cluster, &name, &endpoints.seen_from(cluster.bridges.as_deref()))
+    };
+    Built { notices: endpoints.notices.clone(), has_names: !endpoints.names.is_empty(), ..Built::of([assignment]) }
 }
 
 /// Builds a secret with root certificates. Every proxy has those of this mesh, so the runtime layer comes with them.

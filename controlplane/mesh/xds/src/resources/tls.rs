@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use weft_mesh::authz::Authorization;
-use weft_mesh::plan::{EdgeTls, Inbound, LeafRequest, Origination, PeerService, SecretRef, TlsBackendCluster};
+use weft_mesh::plan::{Cluster, EdgeTls, Inbound, LeafRequest, Origination, PathSupport, SecretRef, TlsBackendCluster};
 use weft_mesh::settings::{TlsRules, TlsVersion};
 use weft_model::config_entry::Protocol;
+use weft_names::spiffe;
 use weft_proto::any;
 use weft_proto::envoy::core::{
     ApiConfigSource, ApiVersion, ConfigSource, DataSource, TransportSocket, api_config_source, config_source,
@@ -83,26 +84,32 @@ pub(super) fn downstream_with(
 /// The TLS transport socket for connections to an upstream service. The server needs a certificate with the SPIFFE ID
 /// of that service.
 pub(super) fn upstream(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str) -> TransportSocket {
-    verifying(rules, protocol, sni, spiffe_id, ROOTS)
+    socket(any(&verifying(rules, protocol, sni, spiffe_id, ROOTS)))
 }
 
-/// The same for a service of a cluster peer, whose certificate must come from that peer.
-pub(super) fn to_peer(rules: &TlsRules, protocol: Protocol, peer: &str, service: &PeerService) -> TransportSocket {
-    verifying(rules, protocol, &service.server_name, &service.spiffe_id, &of_peer(peer))
+/// The same for the target of a cluster. The certificate of a peer's service must come from that peer.
+pub(super) fn to_target(rules: &TlsRules, spec: &Cluster, trust_domain: &str) -> TransportSocket {
+    let target = &spec.id.target;
+    let context = if let Some(service) = &spec.peer {
+        verifying(rules, spec.protocol, &service.server_name, &service.spiffe_id, &of_peer(&target.peer))
+    } else {
+        let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
+        verifying(rules, spec.protocol, &target.sni(trust_domain), &identity, ROOTS)
+    };
+    socket(any(&UpstreamTlsContext { auto_host_sni: spec.paths == PathSupport::HostNames, ..context }))
 }
 
-fn verifying(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str, roots: &str) -> TransportSocket {
+fn verifying(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str, roots: &str) -> UpstreamTlsContext {
     let alpn: &[&str] = match protocol {
         Protocol::Tcp => &[],
         Protocol::Http => &["http/1.1"],
         Protocol::Http2 | Protocol::Grpc => &["h2"],
     };
-    let context = UpstreamTlsContext {
+    UpstreamTlsContext {
         common_tls_context: Some(common(rules, alpn, vec![uri(exact(spiffe_id))], roots)),
         sni: weft_names::server_name::for_tls(sni),
         ..UpstreamTlsContext::default()
-    };
-    socket(any(&context))
+    }
 }
 
 /// The TLS transport socket of a gateway's listener for clients outside the mesh.

@@ -10,7 +10,7 @@
 //! [<node>.]server.<datacenter>.consul                         ─> the servers, or the gateways in front of them
 //! ```
 //!
-//! Connections with any other server name are closed.
+//! The first four also have the form of a [path](weft_names::gateway_path). Connections with any other server name are closed.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +22,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, NodeName, ServiceName};
+use weft_names::gateway_path::ring_cluster;
 use weft_names::{Place, server_name};
 use weft_state::{Instance, StateView};
 
@@ -31,12 +32,14 @@ use crate::address::Bind;
 use crate::endpoints::{Endpoints, Network};
 use crate::mesh_gateways;
 use crate::peers;
-use crate::plan::{ConnectionFilter, Part, Plan};
+use crate::plan::{ConnectionFilter, ListenerForm, Part, Plan};
 
 /// A listener of a mesh gateway.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MeshGatewayListener {
-    pub form: crate::plan::ListenerForm,
+    pub form: ListenerForm,
+    /// Whether other clusters are told that they may use paths.
+    pub offers_paths: bool,
     pub name: String,
     pub bind: Bind,
     /// The filter chains by server name, in lower case. A name may begin with the wildcard `*.`.
@@ -53,6 +56,10 @@ pub enum SniChain {
     /// To the cluster whose name is the server name, if it exists. So the listener stays the same while services come and
     /// go.
     ByServerName,
+    /// To the instance that the name of a path selects.
+    ToInstance,
+    /// To the gateway in this cluster that the name of a path selects.
+    ToGateway(String),
 }
 
 /// A cluster of a mesh gateway, with its endpoints. It has no TLS of its own.
@@ -62,6 +69,8 @@ pub struct Hop {
     pub name: String,
     pub to: NextHop,
     pub dns: super::DnsDiscovery,
+    /// The name of a second cluster, which has the same endpoints on a hash ring.
+    pub ring: Option<String>,
 }
 
 /// The instances to which a cluster of a mesh gateway leads.
@@ -121,6 +130,14 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     if exposes_servers(gateway.service) {
         forwarding.add_servers(view, local);
     }
+
+    // Callers still use paths for a while after the setting was turned off.
+    let offers_paths = gateway.is_adaptive(view);
+    let has_paths = offers_paths || gateway.form.is_marking() || gateway.form == ListenerForm::BuiltInProxy;
+    if has_paths {
+        forwarding.add_paths();
+    }
+
     let Forwarding { chains, hops, ambiguous } = forwarding;
     for name in ambiguous {
         let reason = format!("several services or subsets have the server name {name}; only one of them can be called");
@@ -128,7 +145,10 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
     }
 
     let dns = gateway.dns_discovery(plan, view);
-    plan.parts.extend(hops.into_iter().map(|(name, to)| Part::Hop(Arc::new(Hop { name, to, dns }))));
+    for (name, to) in hops {
+        let ring = if has_paths { ring_cluster(&name) } else { None };
+        plan.parts.insert(Part::Hop(Arc::new(Hop { name, to, dns, ring })));
+    }
 
     // Each address gets a listener with the same filter chains, unless a mandatory filter cannot run on TCP.
     for address in &gateway.addresses {
@@ -141,12 +161,37 @@ pub(super) fn add(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>, gateway: &
                     chains: chains.clone(),
                     filters,
                     form: gateway.form,
+                    offers_paths,
                 };
                 plan.parts.insert(Part::MeshGateway(Arc::new(listener)));
             }
             Err(reason) => plan.notice(&gateway.about, format!("{reason}; the gateway does not listen on it")),
         }
     }
+}
+
+/// Adapts the parts of a mesh gateway to a built-in proxy before version 0.5.0, which cannot read the name of a path. It
+/// gets a chain for each service, and chooses the instance itself.
+pub fn ignore_selectors(parts: &mut BTreeSet<Part>) {
+    let mut chains = BTreeMap::new();
+    let mut changed = Vec::from_iter(parts.extract_if(.., |part| matches!(part, Part::Hop(_) | Part::MeshGateway(_))));
+    for part in &mut changed {
+        if let Part::Hop(hop) = part
+            && let Some(ring) = Arc::make_mut(hop).ring.take()
+        {
+            chains.insert(format!("*.{ring}"), SniChain::Cluster(hop.name.clone()));
+        }
+    }
+
+    for part in &mut changed {
+        let Part::MeshGateway(listener) = part else { continue };
+        let listener = Arc::make_mut(listener);
+        listener.chains.retain(|_, chain| !matches!(chain, SniChain::ToInstance | SniChain::ToGateway(_)));
+        if listener.offers_paths {
+            listener.chains.extend(chains.clone());
+        }
+    }
+    parts.extend(changed);
 }
 
 fn exposes_servers(gateway: &Service) -> bool {
@@ -240,6 +285,19 @@ impl Forwarding {
             let chain = self.add_hop(&name, NextHop::ServerGateways(Origin::Datacenter(datacenter.clone())));
             self.add_chain(&format!("*.{name}"), chain.clone());
             self.add_chain(&name, chain);
+        }
+    }
+
+    /// Adds a chain for the paths into each domain of services.
+    fn add_paths(&mut self) {
+        for (server_name, chain) in self.chains.clone() {
+            let Some(domain) = server_name.strip_prefix("*.") else { continue };
+            let Some(ring) = ring_cluster(domain) else { continue };
+            if chain == SniChain::ByServerName {
+                self.chains.insert(format!("*.{ring}"), SniChain::ToInstance);
+            } else if self.hops.contains_key(domain) {
+                self.chains.insert(format!("*.{ring}"), SniChain::ToGateway(ring));
+            }
         }
     }
 

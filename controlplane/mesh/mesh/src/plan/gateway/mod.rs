@@ -38,7 +38,7 @@ use crate::{Mesh, effective, no_effect};
 
 pub use addresses::GatewayAddress;
 pub(crate) use http_routes::{CachedRoutes, HttpRoutes};
-pub use mesh::{Hop, MeshGatewayListener, NextHop, SniChain};
+pub use mesh::{Hop, MeshGatewayListener, NextHop, SniChain, ignore_selectors};
 pub use parts::*;
 pub use token_requirement::TokenRequirement;
 

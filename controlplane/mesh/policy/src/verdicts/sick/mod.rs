@@ -6,6 +6,7 @@
 
 mod excluded;
 mod locate;
+mod paths;
 mod text;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +16,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use weft_mesh::ProxyId;
 use weft_mesh::call::{CallView, Caller};
-use weft_model::acl::{AccessLevel, Permission, permission};
+use weft_model::acl::{AccessLevel, NamedResource, Permission, permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::intention::Action;
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
@@ -119,6 +120,8 @@ pub enum InstanceRemedy {
 enum Subject {
     AllInstances,
     Instance(InstanceName),
+    /// One of the two gateways of a path.
+    EitherGateway(Vec<InstanceName>),
     PeerEndpoint(SocketAddr),
 }
 
@@ -158,7 +161,7 @@ pub fn find(
             let proxy = ProxyId { node: report.node.clone(), id: report.id.clone() };
             if reads(guarded)
                 && (is_relay || !is_refused(calls, caller, &endpoint.target))
-                && let Some(key) = row_key(&mut locator, &proxy, endpoint)
+                && let Some(key) = row_key(&mut locator, calls, report, endpoint)
             {
                 groups.entry(key).or_default().push(Entry { proxy, caller: caller.clone(), endpoint });
             }
@@ -169,7 +172,11 @@ pub fn find(
     let seen = groups.into_iter().filter_map(|((target, subject), entries)| row(&locator, target, subject, &entries));
     rows.extend(seen.filter(|row| !is_explained_by(&shedding, row)));
 
+    let reads_all = |resource| allows(&Permission::Prefix(resource, String::new(), AccessLevel::Read));
     for row in &mut rows {
+        // ACL rules cannot name the services and nodes of a peer.
+        row.instances
+            .retain(|_| row.peer.is_empty() || (reads_all(NamedResource::Service) && reads_all(NamedResource::Node)));
         row.instances.retain(|name| reads(&name.service) && allows(&permission::node(&name.node, AccessLevel::Read)));
         row.message = text::message(row);
         row.instances.truncate(INSTANCES_MAX);
@@ -229,11 +236,20 @@ fn is_fault(endpoint: &SickEndpoint) -> bool {
 }
 
 /// `None` if no instance has the endpoint's address any more.
-fn row_key(locator: &mut Locator<'_>, proxy: &ProxyId, endpoint: &SickEndpoint) -> Option<(CalledTarget, Subject)> {
+fn row_key(
+    locator: &mut Locator<'_>,
+    calls: &CallView<'_>,
+    report: &SymptomReport,
+    endpoint: &SickEndpoint,
+) -> Option<(CalledTarget, Subject)> {
     let Some(address) = endpoint.address else { return Some((endpoint.target.clone(), Subject::AllInstances)) };
 
     // An instance can belong to several subsets.
     let target = CalledTarget { subset: String::new(), ..endpoint.target.clone() };
+    let proxy = &ProxyId { node: report.node.clone(), id: report.id.clone() };
+    if address.ip().is_multicast() {
+        return Some((target, paths::subject(&calls.router, proxy, endpoint, &report.endpoints)?));
+    }
     if !target.peer.is_empty() {
         return Some((target, Subject::PeerEndpoint(address)));
     }
@@ -246,6 +262,7 @@ fn row(locator: &Locator<'_>, target: CalledTarget, subject: Subject, entries: &
     let all_instances = subject == Subject::AllInstances;
     let instances = match subject {
         Subject::Instance(instance) => vec![instance],
+        Subject::EitherGateway(gateways) => gateways,
         Subject::AllInstances if target.peer.is_empty() => locator.all_instances(&target)?,
         Subject::AllInstances | Subject::PeerEndpoint(_) => Vec::new(),
     };

@@ -62,6 +62,7 @@ fn subject(row: &SickRow) -> String {
         0 if row.all_instances => "the whole service".to_owned(),
         0 => "an instance".to_owned(),
         1 => names,
+        _ if !row.all_instances => Vec::from_iter(row.instances.iter().map(placed)).join(" or "),
         2..=NAMES_MAX => format!("the whole service ({names})"),
         count => format!("the whole service ({names} and {} more)", count - NAMES_MAX),
     }

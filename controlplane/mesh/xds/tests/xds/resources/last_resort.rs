@@ -259,7 +259,7 @@ fn sidecar(node: u8, service: &str) -> Command {
 }
 
 /// Registers an instance whose checks all pass.
-fn register(number: u8, mut service: Value) -> Command {
+pub(super) fn register(number: u8, mut service: Value) -> Command {
     let node = Node { name: format!("n{number}").into(), address: format!("10.0.0.{number}"), ..Node::default() };
     service["Port"] = number.into();
     service["Check"] = json!({ "CheckID": OWN_CHECK, "TTL": "1h", "Status": "passing" });

@@ -7,6 +7,7 @@ mod custom_listener;
 mod datacenters;
 mod default_timeout;
 mod dry_run;
+mod gateway_paths;
 mod gateway_routes;
 mod golden;
 mod growth;

@@ -1,0 +1,50 @@
+//! Finds the instance or the mesh gateway that makes a path sick.
+
+use std::collections::BTreeSet;
+
+use weft_mesh::call::Router;
+use weft_mesh::gateway_paths::{Culprit, blame, paths_with, ring_key};
+use weft_mesh::{ProxyId, mesh_gateways};
+use weft_model::discovery_chain::Target;
+use weft_model::replication::{Listing, Origin};
+use weft_state::Instance;
+
+use super::{Subject, is_listed, locate};
+use crate::observed::{CalledTarget, SickEndpoint};
+
+/// The subject of one of the `reported` endpoints of a proxy. `None` if the proxy no longer has that path.
+pub(super) fn subject(
+    router: &Router<'_>,
+    proxy: &ProxyId,
+    endpoint: &SickEndpoint,
+    reported: &[SickEndpoint],
+) -> Option<Subject> {
+    let CalledTarget { service, subset, datacenter, peer } = endpoint.target.clone();
+    let (origin, listing) = if peer.is_empty() {
+        (Origin::Datacenter(datacenter.clone()), Listing::Connect(service.clone()))
+    } else {
+        (Origin::Peer(peer.clone()), Listing::Service(service.clone()))
+    };
+    let target = Target { service, subset, datacenter, peer, ..Target::default() };
+
+    let address = endpoint.address?;
+    let instances = router.view.imported(&origin, &listing);
+
+    // A report does not say which port was called.
+    let named = instances.iter().flat_map(|instance| &instance.service.value.ports).map(|port| port.name.clone());
+    let ports = BTreeSet::from_iter(named.chain([String::new()]));
+    let paths =
+        ports.into_iter().find_map(|port| paths_with(router, proxy, &Target { port, ..target.clone() }, address))?;
+    let path = paths.iter().find(|path| path.address == address)?;
+    let sick = reported.iter().filter(|other| is_listed(other)).filter_map(|other| other.address).collect();
+
+    let name = |among: Vec<Instance>, key| among.iter().find(|instance| ring_key(instance) == key).map(locate::name);
+    let near = || name(mesh_gateways::instances(router.view, None), path.near?);
+    let far = || name(mesh_gateways::instances(router.view, Some(&origin)), path.far);
+    Some(match blame(path, &paths, &sick) {
+        Culprit::Instance => Subject::Instance(name(instances, path.instance)?),
+        Culprit::NearGateway => Subject::Instance(near()?),
+        Culprit::FarGateway => Subject::Instance(far()?),
+        Culprit::EitherGateway => Subject::EitherGateway(vec![near()?, far()?]),
+    })
+}

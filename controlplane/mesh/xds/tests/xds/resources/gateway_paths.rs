@@ -1,0 +1,166 @@
+//! The cost of paths: what callers and gateways get for a service with many instances.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use serde_json::json;
+use weft_mesh::ProxyId;
+use weft_mesh::gateway_paths::offer_paths;
+use weft_mesh::plan::ListenerForm;
+use weft_model::catalog::ServiceKind;
+use weft_model::datacenter::{FederationOp, OtherDatacenter};
+use weft_model::intention::DefaultPolicy::Allow;
+use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
+use weft_model::{Command, feature};
+use weft_names::gateway_path::PathName;
+use weft_proto::envoy::endpoint::ClusterLoadAssignment;
+use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
+use weft_proto::envoy::listener::Listener;
+use weft_state::{State, StateView};
+use weft_xds::resources::ProxyCompiler;
+use weft_xds::set::{ResourceSet, ResourceType};
+
+use super::authority;
+use super::last_resort::register;
+use super::world::{replay, shared};
+
+const CALLERS: u8 = 100;
+
+#[test]
+fn each_instance_is_reached_through_both_gateways() {
+    let names = server_names(&compiled(&importer(3, true), "web", true));
+    let paths = BTreeSet::from_iter(
+        names.iter().map(|name| PathName::parse(name).unwrap()).map(|path| (path.instance, path.gateway)),
+    );
+    assert_eq!(paths.len(), 6);
+}
+
+#[test]
+fn callers_take_small_and_stable_subsets_that_cover_a_large_service() {
+    let before = importer(1000, true);
+    let after = importer(1001, true);
+    let cache_before = shared(Allow);
+    let cache_after = shared(Allow);
+
+    let mut callers_by_instance = BTreeMap::<_, u32>::new();
+    for caller in 1..=CALLERS {
+        let names = server_names(&set_of(ProxyCompiler::new(cache_before.clone(), proxy(caller, "web")), &before));
+        let later = server_names(&set_of(ProxyCompiler::new(cache_after.clone(), proxy(caller, "web")), &after));
+        assert_eq!(names.len(), 32);
+        assert!(names.difference(&later).count() <= 1);
+
+        for name in &names {
+            *callers_by_instance.entry(PathName::parse(name).unwrap().instance).or_default() += 1;
+        }
+    }
+    assert!(callers_by_instance.len() > 900, "{}", callers_by_instance.len());
+    assert!(callers_by_instance.values().all(|callers| *callers < 15));
+}
+
+#[test]
+fn a_new_instance_changes_only_the_endpoints_of_a_gateway() {
+    let before = compiled(&exporter(20), "gateway", true);
+    let after = compiled(&exporter(21), "gateway", true);
+
+    let changed = |of| after.iter(of).filter(|new| before.get(of, new.name()).unwrap().body() != new.body()).count();
+    assert_eq!(
+        [ResourceType::Listener, ResourceType::Cluster, ResourceType::ClusterLoadAssignment].map(changed),
+        [0, 0, 2]
+    );
+}
+
+#[test]
+fn an_older_datacenter_or_caller_keeps_the_gateways_as_endpoints() {
+    let plain = BTreeSet::from([String::new()]);
+    assert_eq!(server_names(&compiled(&importer(3, false), "web", true)), plain);
+    assert_eq!(server_names(&compiled(&importer(3, true), "web", false)), plain);
+}
+
+#[test]
+fn only_an_older_gateway_gets_a_chain_for_each_service() {
+    for has_paths in [false, true] {
+        let set = compiled(&exporter(1), "gateway", has_paths);
+        let listener = Listener::decode(set.iter(ResourceType::Listener).next().unwrap().body().clone()).unwrap();
+        assert_eq!(
+            listener.filter_chains.iter().any(|chain| chain.name.starts_with("*.api.default._via.")),
+            !has_paths
+        );
+    }
+}
+
+fn new_cluster() -> Vec<Command> {
+    vec![
+        Command::Level(feature::LEVEL),
+        Command::CaUpdate { expected_modify_index: 0, ca: Box::new(authority::fixed()) },
+    ]
+}
+
+/// A datacenter with two gateways, and instances of `api` that share one WAN address.
+fn exporter(instances: u16) -> State {
+    let mut commands = new_cluster();
+    commands.extend([1, 2].map(|node| register(node, json!({"Kind": "mesh-gateway", "Name": "gateway"}))));
+
+    for number in 0..instances {
+        let [high, low] = number.to_be_bytes();
+        let sidecar = json!({"Kind": "connect-proxy", "Name": "proxy", "ID": format!("api-{number}"),
+            "TaggedAddresses": {"wan": {"Address": "192.0.2.1", "Port": 21000}},
+            "Address": format!("10.1.{high}.{low}"), "Proxy": {"DestinationServiceName": "api"}});
+        commands.push(register(low.max(3), sidecar));
+    }
+    replay(&commands)
+}
+
+/// A datacenter whose instances of `web` call these.
+fn importer(instances: u16, offers_paths: bool) -> State {
+    let source = exporter(instances);
+    let view = StateView::new(&source);
+    let mut changes = Vec::new();
+    for gateway in view.instances_of(ServiceKind::MeshGateway) {
+        let mut exported = gateway.exported();
+        if offers_paths {
+            offer_paths(&mut exported, &[]);
+        }
+        changes.push(Change::Set(Row::Instance(Listing::MeshGateways, exported)));
+    }
+    for sidecar in view.connect_instances(&"api".into()) {
+        changes.push(Change::Set(Row::Instance(Listing::Connect("api".into()), sidecar.exported())));
+    }
+
+    let dc2 =
+        OtherDatacenter { name: "dc2".into(), cluster: "dc2".into(), primary: "dc1".into(), ..Default::default() };
+    let feed = Feed::Instances(Origin::Datacenter("dc2".into()));
+    let mut commands = new_cluster();
+    commands.push(FederationOp::Add(dc2).into());
+    commands.push(FederationOp::Replicate(Replication { feed, after: 0, source_index: Some(1), changes }).into());
+
+    let upstream = json!({"DestinationName": "api", "Datacenter": "dc2", "LocalBindPort": 9191, "MeshGateway": {"Mode": "remote"}});
+    let web = json!({"Kind": "connect-proxy", "Name": "web", "Proxy": {"DestinationServiceName": "shop", "LocalServicePort": 800, "Upstreams": [upstream]}});
+    commands.extend((1..=CALLERS).map(|node| register(node, web.clone())));
+    replay(&commands)
+}
+
+fn proxy(node: u8, id: &str) -> ProxyId {
+    ProxyId { node: format!("n{node}").into(), id: id.into() }
+}
+
+fn compiled(state: &State, id: &str, has_paths: bool) -> ResourceSet {
+    set_of(ProxyCompiler::new(shared(Allow), proxy(1, id)).with_paths(has_paths), state)
+}
+
+fn set_of(compiler: ProxyCompiler, state: &State) -> ResourceSet {
+    let mut compiler = compiler.without_leaf().with_listeners(ListenerForm::BuiltInProxy);
+    assert!(compiler.update(state, &BTreeSet::new()).resources);
+    compiler.resources().unwrap().clone()
+}
+
+fn server_names(set: &ResourceSet) -> BTreeSet<String> {
+    let resource = set.iter(ResourceType::ClusterLoadAssignment).next().unwrap();
+    let groups = ClusterLoadAssignment::decode(resource.body().clone()).unwrap().endpoints;
+
+    let mut names = BTreeSet::new();
+    for host in groups.into_iter().flat_map(|group| group.lb_endpoints) {
+        let Some(HostIdentifier::Endpoint(endpoint)) = host.host_identifier else { panic!("no endpoint") };
+        names.insert(endpoint.hostname);
+    }
+    names
+}
