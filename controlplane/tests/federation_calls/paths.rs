@@ -55,3 +55,33 @@ async fn one_envoy_gateway_leads_to_all_healthy_instances() {
     let [mut dc1, mut dc2] = federation.start().await;
     calls_follow_the_instances(&mut dc2, &mut dc1, "dc1").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unhealthy_instance_sends_away_a_caller_that_knows_only_the_gateway() {
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.define("api", Protocol::Http2).await;
+    dc1.define("db", Protocol::Tcp).await;
+
+    let instances = [("api", Protocol::Http2, ProxyKind::Envoy), ("db", Protocol::Tcp, ProxyKind::Own)];
+    for (service, protocol, second) in instances {
+        dc2.start_instance([service, &format!("{service}-dc-one")], protocol, ProxyKind::Own, "dc-one").await;
+        dc2.start_instance([service, &format!("{service}-dc-two")], protocol, second, "dc-two").await;
+    }
+
+    // Like a gateway of version 0.4.0, this one offers no paths.
+    let gateway = json!({"Kind": "mesh-gateway", "Name": "gateway", "Address": dc2.address, "Port": 8443,
+        "Proxy": {"Config": {"adaptive_resilience": false}}});
+    dc2.put("/v1/agent/service/register", &gateway).await;
+    dc2.start_proxy("gateway", ProxyKind::Own, "--gateway mesh --proxy-id gateway");
+    let upstreams = instances.map(|(service, protocol, _)| Upstream::new(service, protocol, "dc2", "remote").patient());
+    dc1.start_caller("web", ProxyKind::Own, &upstreams).await;
+
+    for ((service, ..), upstream) in instances.iter().zip(&upstreams) {
+        for [healthy, unhealthy] in [["dc-one", "dc-two"], ["dc-two", "dc-one"], ["dc-one", "dc-two"]] {
+            dc2.set_health(&format!("{service}-{healthy}"), "pass").await;
+            dc2.set_health(&format!("{service}-{unhealthy}"), "fail").await;
+            until_answered_by(upstream, &[healthy]).await;
+        }
+    }
+}

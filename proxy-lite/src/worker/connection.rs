@@ -1,6 +1,7 @@
 //! Serves a connection in its filter chain: shakes hands, detects the protocol, and closes a connection that a newer
 //! configuration no longer allows.
 use weft_names::gateway_path::Selector;
+use weft_names::spiffe::is_same_cluster;
 
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::first_bytes::has_mesh_tls;
 use super::plain_text::{PlainAccess, PlainClient, until_refused};
-use super::{Shared, age_max, suites};
+use super::{Shared, age_max, is_draining, suites};
 use crate::access_log::Entry;
 use crate::address::NetAddr;
 use crate::clients::{Client, ClientLimits};
@@ -28,6 +29,9 @@ use crate::stats::DownstreamEvent;
 use crate::tls::{ExternalServer, HandshakeError, Identity, Peer, TUNNELS};
 use crate::upstream::{Pools, Target};
 use crate::{clock, tcp_proxy};
+
+/// A mesh gateway may not know yet that an instance is unhealthy, and bring a drained caller back to it.
+const DRAINING_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// How long a connection stays open after its filter chain has got another name, as with `weft connect envoy`.
 const CUT_GRACE: Duration = Duration::from_secs(1);
@@ -148,7 +152,10 @@ pub(super) async fn serve_tcp(new: NewConnection, current: ListenerHandle, pools
     let identity = Arc::clone(identity);
     let caller = Rc::clone(&peer);
     let chain = Arc::clone(&live.chain);
-    let lifetime = identity.lasts(&peer).min(age_max(&live).unwrap_or(Duration::MAX));
+    let mut lifetime = identity.lasts(&peer).min(age_max(&live).unwrap_or(Duration::MAX));
+    if is_draining(&live) && !is_same_cluster(&identity.own.id, &peer.id) {
+        lifetime = lifetime.min(DRAINING_AGE_MAX);
+    }
     let lasting = speaking.lasting(lifetime);
     drop(live);
     let distrusted = pin!(until_distrusted(&current, identity, &caller));

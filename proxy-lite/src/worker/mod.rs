@@ -161,7 +161,10 @@ impl Listener {
         // A connection gets its maximum age, filter chain and cipher suite when it begins.
         let needs_new_connections = match (new, self.current.get()) {
             (Some(new), Some(old)) => {
-                is_shorter(age_max(new), age_max(&old)) || new.chain != old.chain || suites(new) != suites(&old)
+                is_shorter(age_max(new), age_max(&old))
+                    || new.chain != old.chain
+                    || suites(new) != suites(&old)
+                    || (is_draining(new) && !is_draining(&old))
             }
             _ => false,
         };
@@ -413,6 +416,15 @@ async fn apply(update: Update, listeners: &mut HashMap<String, Listener>, shared
 /// The time after which a client connection of the listener takes no new requests.
 fn age_max(live: &ActiveListener) -> Option<Duration> {
     if let Service::Http(http) = &live.service { http.settings.age_max } else { None }
+}
+
+/// Whether the listener's application is unhealthy, so that callers should connect again.
+fn is_draining(live: &ActiveListener) -> bool {
+    let application = match &live.service {
+        Service::Http(http) => http.target(0),
+        Service::Tcp(tcp) => tcp.target(),
+    };
+    application.is_some_and(|target| target.cluster.resilience.is_draining)
 }
 
 /// The cipher suites that a listener allows; none for a listener without TLS.

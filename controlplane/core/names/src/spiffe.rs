@@ -74,6 +74,16 @@ pub struct SpiffeId {
     identity: Identity,
 }
 
+/// Whether two SPIFFE IDs are those of services in the same trust domain and datacenter.
+#[must_use]
+pub fn is_same_cluster(one: &str, other: &str) -> bool {
+    let cluster = |id: &str| {
+        let SpiffeId { trust_domain, identity } = id.parse().ok()?;
+        if let Identity::Service { datacenter, .. } = identity { Some((trust_domain, datacenter)) } else { None }
+    };
+    cluster(one).is_some_and(|found| Some(found) == cluster(other))
+}
+
 impl SpiffeId {
     /// Builds the SPIFFE id of an identity of any kind.
     ///

@@ -74,6 +74,9 @@ pub struct ClusterPolicy {
     pub is_inbound: bool,
     /// Whether a [`Limiter`](crate::admission::Limiter) admits the requests.
     pub limits_load: bool,
+    /// Whether the instance is unhealthy, so that its callers should connect again, and reach another one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_draining: bool,
     /// `None` if the endpoints are not judged.
     pub criteria: Option<Criteria>,
     /// Whether the retries of routes have a [`RetryBudget`](crate::RetryBudget).

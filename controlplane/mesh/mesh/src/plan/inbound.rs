@@ -88,6 +88,8 @@ pub struct Inbound {
     pub revoked_search: RevokedSearch,
     /// The setting `adaptive_resilience`.
     pub is_adaptive: bool,
+    /// Whether the instance is unhealthy, and its callers are asked to connect again.
+    pub is_draining: bool,
     /// `None` for a sidecar.
     pub linked: Option<Linked>,
 }
@@ -195,6 +197,7 @@ fn add_listener(
     let inbound = Inbound {
         form: listeners.form,
         is_adaptive: listeners.is_adaptive,
+        is_draining: listeners.is_adaptive && resilience::is_draining(view, &plan.proxy),
         networks: source_networks::admitted(view, &inbound.service, &app.local),
         extensions: filters.http.clone(),
         connection_filters: filters.of_connections(inbound.protocol),
@@ -235,7 +238,10 @@ fn add_listener(
         inbound.plain_requests = Some(Arc::new(app.clone()));
     }
 
-    let app = LocalApp { resilience: inbound.is_adaptive.then(|| resilience::of_application(&inbound.service)), ..app };
+    let mut policy = resilience::of_application(&inbound.service);
+    // Envoy learns that from its routes, because a changed cluster would lose its connections.
+    policy.is_draining = inbound.is_draining && app.is_for_built_in_proxy;
+    let app = LocalApp { resilience: inbound.is_adaptive.then_some(policy), ..app };
 
     plan.parts.insert(extensions::replaced(Part::Inbound(Arc::new(inbound)), custom_listener));
     plan.parts.insert(extensions::replaced(Part::LocalApp(Arc::new(app)), custom_cluster));
@@ -531,6 +537,7 @@ fn listener(
         has_separate_callers: false,
         revoked_search: RevokedSearch::default(),
         is_adaptive: false,
+        is_draining: false,
         linked: None,
     }
 }

@@ -3,12 +3,13 @@
 use serde_json::{Map, Value};
 use weft_model::ServiceName;
 use weft_model::discovery_chain::digest;
+use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::settings::ADAPTIVE_RESILIENCE;
 use weft_resilience::health::Criteria;
 use weft_resilience::wire::ClusterPolicy;
 use weft_state::StateView;
 
-use super::{Cluster, ListenerForm, Listeners, OutlierDetection, PathSupport, RetryBudget};
+use super::{Cluster, ListenerForm, Listeners, OutlierDetection, PathSupport, ProxyId, RetryBudget};
 use crate::routing::Balance;
 
 /// Envoy's own ejections only bridge the time until its advisor has judged an instance. They grow if they recur.
@@ -53,6 +54,17 @@ pub fn delivery_mark(service: &ServiceName) -> String {
 /// The policy for the application behind a sidecar.
 pub(super) fn of_application(service: &ServiceName) -> ClusterPolicy {
     ClusterPolicy { mark: delivery_mark(service), is_inbound: true, limits_load: true, ..ClusterPolicy::default() }
+}
+
+/// Whether a sidecar asks its callers to connect again. Only a caller behind mesh gateways may not know that the instance
+/// is unhealthy. A silent agent is no reason, because its instances can be the last resort.
+pub(super) fn is_draining(view: &StateView<'_>, proxy: &ProxyId) -> bool {
+    if view.datacenters().is_empty() && !view.has_exports() {
+        return false;
+    }
+
+    let Some(instance) = view.instance(&proxy.node, &proxy.id) else { return false };
+    instance.checks.iter().any(|check| check.value.status == CheckStatus::Critical && check.value.id != SERF_HEALTH)
 }
 
 /// The policy for the instances behind a terminating gateway.

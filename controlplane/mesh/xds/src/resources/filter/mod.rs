@@ -5,6 +5,7 @@ pub(super) mod admission;
 pub(super) mod body_limit;
 pub(super) mod connection;
 pub(super) mod denied;
+pub(super) mod drain;
 pub(super) mod ext_authz;
 pub(super) mod extension;
 pub(super) mod fault;
@@ -114,7 +115,7 @@ pub(super) fn protects(filter: &HttpFilter) -> bool {
 }
 
 /// The HTTP filters after the extensions of the user, in order. The router must be the last filter.
-fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 9] {
+fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 10] {
     let grpc_stats: Configure = if counts_grpc_methods { grpc_stats::by_method } else { grpc_stats::by_cluster };
     [
         (websocket::NAME, websocket::config),
@@ -124,6 +125,7 @@ fn after_extensions(counts_grpc_methods: bool) -> [(&'static str, Configure); 9]
         (fault::NAME, fault::config),
         (grpc_http1_bridge::NAME, grpc_http1_bridge::config),
         (grpc_stats::NAME, grpc_stats),
+        (drain::NAME, drain::config),
         (admission::NAME, admission::config),
         (router::NAME, router::config),
     ]
@@ -228,7 +230,7 @@ fn http_filters(listener: &Listener<'_>, settings: &Settings) -> Vec<HttpFilter>
         // Routes of a gateway turn these filters on, so that they, and settings which Envoy rejects, affect no other route.
         let is_of_routes =
             matches!(listener, Listener::Edge(_)) && (*name == jwt_authn::NAME || grpc_web::FILTERS.contains(name));
-        let disabled = is_of_routes || *name == admission::NAME;
+        let disabled = is_of_routes || [drain::NAME, admission::NAME].contains(name);
         Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
     let first = BEFORE_EXTENSIONS.iter();

@@ -18,7 +18,7 @@ use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHo
 use self::draw::EarlierShares;
 use super::agent_log::RULE_HEADER;
 use super::common::{boolean, millis};
-use super::filter::{admission, ratelimit, rbac, rule, unused};
+use super::filter::{admission, drain, ratelimit, rbac, rule, unused};
 use super::marks;
 use crate::set::Resource;
 
@@ -51,6 +51,7 @@ pub(super) fn inbound(
         host.request_headers_to_remove.push("x-forwarded-client-cert".to_owned());
     }
     unused::skip_inbound(&mut host, inbound, authorization, scope);
+    drain::add_to_host(&mut host, inbound);
     // The user's own listener, which has no `unused_filters`, lacks the filter.
     if inbound.is_adaptive && inbound.has_admission_filter() && inbound.unused_filters.is_some() {
         host.routes.insert(0, admission::route(route, inbound.cluster()));
