@@ -126,7 +126,7 @@ code-size: build ## check that the code of the dev binary is within its budget
 
 bad-days: $(if $(WEFT_BIN),setup,dist) ## count the failed calls while instances fail, hang or are overloaded, beside HAProxy; ONLY=frozen,good
 	@scripts/setup.sh haproxy
-	@$(ENV); ENVOY=$${ENVOY:-$$(scripts/envoy.sh)}; export ENVOY; only='$(or $(ONLY),bad good)'; \
+	@$(ENV); ENVOY=$${ENVOY:-$$(scripts/envoy.sh)}; export ENVOY; only='$(or $(ONLY),bad far good)'; \
 	    WEFT=$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft} controlplane/tests/bad-days/bad_days.py $${only//,/ } \
 	    --settings default --keep "$$WEFT_CACHE/bad-days" $(FLAGS)
 

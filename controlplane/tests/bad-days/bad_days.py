@@ -74,6 +74,8 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seconds", type=int, help="how long the calls continue after the fault has begun, at most 300")
     parser.add_argument("--timeout", type=float, help="how many seconds the caller waits")
     parser.add_argument("--seed", type=int, help="of the arrival times")
+    parser.add_argument("--round-trip", type=int, default=0, metavar="MS", help="between datacenters with mesh gateways")
+    parser.add_argument("--peering", action="store_true", help="these datacenters are cluster peers")
     parser.add_argument("--threads", type=int, default=1, help="of each proxy of the mesh")
     parser.add_argument("--jobs", type=int, default=3, help="trials at a time")
     parser.add_argument("--keep", type=Path, help="a folder for the logs, calls and diagnoses of each trial")
@@ -96,7 +98,7 @@ def plan(args: argparse.Namespace) -> list[Trial]:
     trials: list[Trial] = []
 
     for original, protocol in itertools.product(select(args.scenarios), args.protocols):
-        resized = original.with_instances(args.instances)
+        resized = original.with_instances(args.instances).with_link(args.round_trip / 1000, args.peering)
         scenario = replace(resized, load=replace(resized.load, **changes))
 
         # HAProxy comes first, because the other verdicts need its result.

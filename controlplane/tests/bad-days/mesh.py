@@ -56,22 +56,24 @@ def registration(bed: Testbed, machine: Machine) -> Json:
     upstreams: list[Json] = []
     called = bed.upstreams.get(machine.name)
     if called:
-        datacenter = "dc2" if bed.scenario.layout == Layout.GATEWAYS else ""
-        upstreams.append({"destination_name": called, "local_bind_port": UPSTREAM_PORT, "datacenter": datacenter})
+        place = "dc2" if bed.scenario.layout == Layout.GATEWAYS else ""
+        key = "destination_peer" if bed.scenario.is_peering else "datacenter"
+        upstreams.append({"destination_name": called, "local_bind_port": UPSTREAM_PORT, key: place})
 
     return service | {"connect": {"sidecar_service": {"proxy": {"upstreams": upstreams}}}}
 
 
-def start_agent(machine: Machine, **config: object) -> None:
-    config |= {"datacenter": machine.datacenter, "primary_datacenter": "dc1", "encrypt": SECRET}
+def start_agent(bed: Testbed, machine: Machine, **config: object) -> None:
+    primary = machine.datacenter if bed.scenario.is_peering else "dc1"
+    config |= {"datacenter": machine.datacenter, "primary_datacenter": primary, "encrypt": SECRET}
     files = ["--config-file", machine.write("agent.json", config), "--data-dir", machine.folder / "data"]
     machine.start("agent", program("weft"), "agent", *files, "--node", machine.name, "--bind", machine.ip, "--grpc-port", 8502)
 
 
 def start_server(bed: Testbed, datacenter: str) -> Machine:
-    others = [server.ip for server in bed.instances("server")]
+    others = [] if bed.scenario.is_peering else [server.ip for server in bed.instances("server")]
     server = bed.add("server-" + datacenter, datacenter)
-    start_agent(server, server=True, bootstrap_expect=1, retry_join_wan=others)
+    start_agent(bed, server, server=True, bootstrap_expect=1, retry_join_wan=others)
 
     wait_until(lambda: server.get("/v1/connect/ca/roots").get("Roots"), f"{datacenter} has a CA", 0.5)
     return server
@@ -95,6 +97,22 @@ def start_proxy(trial: Trial, machine: Machine) -> None:
     machine.start("proxy", program("weft"), "connect", *args, "--concurrency", trial.threads)
 
 
+def write_entries(server: Machine, *entries: Json) -> None:
+    for entry in entries:
+        server.run(program("weft"), "config", "write", "-", stdin=json.dumps(entry))
+
+
+def export(server: Machine, to: Machine) -> None:
+    """Makes two clusters peers, and lets the second one call `api` in the first."""
+    token = server.run(program("weft"), "peering", "generate-token", "--name", to.datacenter)
+    to.run(program("weft"), "peering", "establish", "--name", server.datacenter, "--peering-token", token.strip())
+
+    exported = {"Name": "api", "Consumers": [{"Peer": to.datacenter}]}
+    allowed = {"Name": "*", "Peer": to.datacenter, "Action": "allow"}
+    write_entries(server, {"Kind": "exported-services", "Name": "default", "Services": [exported]})
+    write_entries(server, {"Kind": "service-intentions", "Name": "api", "Sources": [allowed]})
+
+
 def start(bed: Testbed) -> None:
     if bed.scenario.layout == Layout.GATEWAYS:
         for datacenter, letter in itertools.product(NETWORKS, "ab"):
@@ -103,11 +121,13 @@ def start(bed: Testbed) -> None:
     clients = list(bed.machines.values())
     datacenters = sorted({machine.datacenter for machine in clients})
     servers = {datacenter: start_server(bed, datacenter) for datacenter in datacenters}
-    for entry in config_entries(bed.trial):
-        servers["dc1"].run(program("weft"), "config", "write", "-", stdin=json.dumps(entry))
+    write_entries(servers["dc1"], *config_entries(bed.trial))
+    if bed.scenario.is_peering:
+        write_entries(servers["dc2"], *config_entries(bed.trial))
+        export(servers["dc2"], to=servers["dc1"])
 
     for machine in clients:
-        start_agent(machine, retry_join=[servers[machine.datacenter].ip], services=[registration(bed, machine)])
+        start_agent(bed, machine, retry_join=[servers[machine.datacenter].ip], services=[registration(bed, machine)])
     for machine in clients:
         start_proxy(bed.trial, machine)
 

@@ -1,6 +1,7 @@
 """The scenarios: judged faults, faults that are only measured, and good days."""
 
 import math
+from dataclasses import replace
 from functools import partial
 
 from testbed import Testbed
@@ -18,7 +19,7 @@ ERRORS = Goal(needs_statuses=True)
 NAMED_ERRORS = Goal(names_sick=True, needs_statuses=True)
 
 failover = partial(Scenario, sick=(ALL,), layout=Layout.FAILOVER)
-gateways = partial(Scenario, layout=Layout.GATEWAYS, goal=None)
+gateways = partial(Scenario, layout=Layout.GATEWAYS)
 good_day = partial(Scenario, sick=(), slow=math.inf, goal=GOOD_DAY)
 
 BAD = [
@@ -142,6 +143,9 @@ MEASURED = [
         http_check=True,
         goal=None,
     ),
+]
+
+FAR = [
     gateways(
         "far-busy",
         "nothing is wrong: api is in dc2, behind two mesh gateways on each side, at 80 % of its capacity",
@@ -149,6 +153,7 @@ MEASURED = [
         load=Load(rate=48, seconds=30),
         behavior=Behavior(delay=0.2, workers=4),
         slow=1,
+        goal=Goal(Failures.NONE),
     ),
     gateways(
         "near-gateway",
@@ -163,16 +168,26 @@ MEASURED = [
         has_peer=False,
     ),
     gateways(
-        "far-errors", "one application behind the gateways answers 500", lambda bed: bed.change(bed.busiest(ALL), error_share=1)
+        "far-maintenance",
+        "one application behind the gateways enters maintenance",
+        lambda bed: bed.maintain(bed.busiest(ALL)),
+        has_peer=False,
+        goal=Goal(Failures.NONE, loses_share=True),
     ),
     gateways("far-killed", "one application behind the gateways is killed", lambda bed: bed.kill(bed.busiest(ALL))),
     gateways(
-        "far-maintenance",
-        "one application behind the gateways enters maintenance; --keep shows who answers",
-        lambda bed: bed.maintain(bed.busiest(ALL)),
-        has_peer=False,
+        "link",
+        "the link to dc2 drops for 10 s",
+        lambda bed: bed.drop("dc1", to=["dc2"], until=10),
+        sick=(),
+        load=LONG,
+        goal=Goal(Failures.ANY, heals_by=20),
     ),
-    gateways("link", "the link to dc2 drops for 10 s", lambda bed: bed.drop("dc1", to=["dc2"], until=10), sick=(), load=LONG),
+    *(
+        replace(scenario, name=f"far-{scenario.name}", text=f"behind the gateways, {scenario.text}", layout=Layout.GATEWAYS)
+        for scenario in BAD
+        if scenario.name in ("errors", "flaky", "frozen", "slow", "deploy", "overload")
+    ),
 ]
 
 # Long calls stay below the default request timeout of 15 s.
@@ -233,7 +248,7 @@ GOOD = [
     ),
 ]
 
-GROUPS = {"bad": BAD, "measured": MEASURED, "good": GOOD}
+GROUPS = {"bad": BAD, "far": FAR, "measured": MEASURED, "good": GOOD}
 SCENARIOS = {scenario.name: scenario for group in GROUPS.values() for scenario in group}
 
 

@@ -41,7 +41,7 @@ class Testbed:
         machine = Machine(self.folder / name, ip, datacenter)
         self.machines[name] = machine
 
-        self.switch.run(*f"ip link add v{number} up master br0 type veth peer name eth0 netns {machine.pid}".split())
+        self.switch.run(*f"ip link add v{number} up master {datacenter} type veth peer name eth0 netns {machine.pid}".split())
         machine.run("ip", "-batch", "-", stdin=f"link set lo up\naddr add {ip}/16 dev eth0\nlink set eth0 up\n")
 
         if calls:
@@ -54,9 +54,22 @@ class Testbed:
     def start_application(self, machine: Machine, label: str = "app", listen_at: float = 0) -> None:
         machine.start_script(label, "application.py", self.trial.protocol, listen_at)
 
+    def link_datacenters(self) -> None:
+        """Each datacenter has a bridge with its name."""
+        commands = [f"link add {name} up type bridge" for name in NETWORKS]
+        if self.scenario.round_trip:
+            commands += [f"tuntap add to-{name} mode tap" for name in NETWORKS]
+        else:
+            commands.append("link add to-dc1 type veth peer name to-dc2")
+        commands += [f"link set to-{name} up master {name}" for name in NETWORKS]
+        self.switch.run("ip", "-batch", "-", stdin="\n".join(commands) + "\n")
+
+        if self.scenario.round_trip:
+            self.switch.start_script("link", "link.py", self.scenario.round_trip / 2, "to-dc1", "to-dc2")
+
     def build(self) -> None:
         layout = self.scenario.layout
-        self.switch.run("ip", "link", "add", "br0", "up", "type", "bridge")
+        self.link_datacenters()
 
         for name in self.expand(ALL):
             self.add(name, "dc2" if layout == Layout.GATEWAYS else "dc1", serves=self.scenario.behavior)

@@ -54,6 +54,7 @@ class Goal:
     heals_by: int | None = 10  # seconds since the fault began
     names_sick: bool = False
     regains_share: bool = False
+    loses_share: bool = False
     needs_statuses: bool = False  # A proxy of plain TCP cannot see the fault, so it is only measured.
 
 
@@ -75,11 +76,19 @@ class Scenario:
     has_peer: bool = True  # HAProxy can face the scenario too.
     has_long_calls: bool = False  # The manual's RequestTimeout would end them, as it should.
     instances: int = 3
+    round_trip: float = 0  # between the datacenters, in seconds
+    is_peering: bool = False  # With mesh gateways, dc2 is a cluster peer.
     goal: Goal | None = field(default_factory=Goal)  # None: only measured
 
     @property
     def is_good_day(self) -> bool:
         return self.goal == GOOD_DAY
+
+    def with_link(self, round_trip: float, is_peering: bool) -> Scenario:
+        """A call that opens a connection needs three round trips."""
+        if self.layout != Layout.GATEWAYS:
+            return self
+        return replace(self, round_trip=round_trip, is_peering=is_peering, slow=self.slow + 3 * round_trip)
 
     def with_instances(self, count: int) -> Scenario:
         """Where the capacity is limited, the load grows with it, so that an overload remains one."""

@@ -12,6 +12,7 @@ FAILED_PERCENT = {Proxy.BUILTIN: 1, Proxy.ENVOY: 3}
 OVERLOAD_FACTOR = 1.5
 GREEDY_PERCENT = 5
 GREEDY_GRACE = 3  # seconds
+MAINTENANCE_GRACE = 3
 SHARE_WINDOW = 10  # the last seconds, in which a recovered instance must get at least half of an even share
 NAMING_COMMANDS = ("status", "troubleshoot", "stat")
 
@@ -66,6 +67,9 @@ def check_sick_instance(goal: Goal, result: Result) -> Iterator[str]:
     silent = [command for command in NAMING_COMMANDS if command not in result.named]
     if goal.names_sick and silent:
         yield f"not named by {', '.join(silent)}"
+
+    if goal.loses_share and any(call.answer in result.sick for call in result.since(MAINTENANCE_GRACE)):
+        yield f"the instance still answers after {MAINTENANCE_GRACE} s"
 
     if goal.regains_share:
         scenario = result.trial.scenario
