@@ -166,8 +166,10 @@ impl Encoder {
     /// Appends a header to an HPACK header block: as an index if a table has it, and as a literal otherwise. The name
     /// must be in lower case.
     pub(super) fn encode(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
-        let is_next =
-            |known_name: &[u8], known_value: &[u8]| (known_value == value && known_name == name).then_some(());
+        // Most of these values have a few bytes, for which a loop is quicker than `memcmp`.
+        let is_next = |known_name: &[u8], known_value: &[u8]| {
+            (known_value.len() == value.len() && known_value.iter().eq(value) && known_name == name).then_some(())
+        };
         if self.encode_expected(out, is_next).is_some() {
             return;
         }

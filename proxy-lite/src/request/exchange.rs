@@ -171,7 +171,8 @@ pub(super) fn source(conn: &Conn) -> Source {
 ///
 /// # Errors
 /// There is no complete response.
-pub(super) async fn exchange(
+#[allow(clippy::manual_async_fn, reason = "the future of an async fn has its arguments twice")]
+pub(super) fn exchange(
     client: &mut Conn,
     endpoint: &mut Conn,
     (body, framing): (Body, Framing),
@@ -179,163 +180,165 @@ pub(super) async fn exchange(
     timeouts: Timeouts,
     mut hooks: Option<Hooks<'_>>,
     mut watch: Option<Watch<'_>>,
-) -> Result<Done, ExchangeError> {
-    let mut request = Request::new(client, endpoint, Transfer::new(body, framing), &info, timeouts, hooks.as_mut());
-    request.review_at = watch.as_ref().and_then(Watch::review_at);
+) -> impl Future<Output = Result<Done, ExchangeError>> {
+    async move {
+        let mut request = Request::new(client, endpoint, Transfer::new(body, framing), &info, timeouts, hooks.as_mut());
+        request.review_at = watch.as_ref().and_then(Watch::review_at);
 
-    // Keep the body for another attempt, unless the route does so: the called sidecar may not deliver the request, and an
-    // HTTP/2 endpoint may refuse the stream.
-    if !request.transfer.body.is_done() && hooks.as_mut().and_then(Hooks::replay).is_none() {
-        if info.mark.is_some() && watch.as_ref().is_some_and(|watch| watch.request.has_alternatives) {
-            request.kept = Some(Box::new(Replay::for_redelivery()));
-        } else if endpoint.stream().is_some() {
-            request.kept = Some(Box::new(Replay::for_refusals()));
+        // Keep the body for another attempt, unless the route does so: the called sidecar may not deliver the request, and an
+        // HTTP/2 endpoint may refuse the stream.
+        if !request.transfer.body.is_done() && hooks.as_mut().and_then(Hooks::replay).is_none() {
+            if info.mark.is_some() && watch.as_ref().is_some_and(|watch| watch.request.has_alternatives) {
+                request.kept = Some(Box::new(Replay::for_redelivery()));
+            } else if endpoint.stream().is_some() {
+                request.kept = Some(Box::new(Replay::for_refusals()));
+            }
         }
-    }
 
-    // Wait for the head of the final response. Several interim responses may precede it (RFC 9110, 15.2).
-    let mut interim_bytes = 0_usize;
-    let (response, mut head) = loop {
-        let mut head = buffer::take();
-        let response = std::future::poll_fn(|cx| {
-            let polled = request.poll_response_head(cx, client, endpoint, &info, &mut hooks, &mut head);
-            if let Some(watch) = &mut watch {
-                watch.follow_upload(!request.transfer.body.is_done() && !endpoint.is_blocked());
+        // Wait for the head of the final response. Several interim responses may precede it (RFC 9110, 15.2).
+        let mut interim_bytes = 0_usize;
+        let (response, mut head) = loop {
+            let mut head = buffer::take();
+            let response = std::future::poll_fn(|cx| {
+                let polled = request.poll_response_head(cx, client, endpoint, &info, &mut hooks, &mut head);
+                if let Some(watch) = &mut watch {
+                    watch.follow_upload(!request.transfer.body.is_done() && !endpoint.is_blocked());
+                }
+                polled
+            });
+            let response = match response.await {
+                Ok(response) => response,
+                Err(ExchangeError::Hangs) if !watch.as_mut().is_some_and(Watch::review) => {
+                    request.review_at = watch.as_ref().and_then(Watch::review_at);
+                    continue;
+                }
+                // If the endpoint has refused the stream, `unanswered` tries to put the body back for another attempt.
+                Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
+            };
+            endpoint.consume(response.length);
+            request.progress_at = clock::now();
+            if !client.accepts_head(&head) {
+                return Err(ExchangeError::InvalidResponse("the head of the response is too large for the client"));
             }
-            polled
-        });
-        let response = match response.await {
-            Ok(response) => response,
-            Err(ExchangeError::Hangs) if !watch.as_mut().is_some_and(Watch::review) => {
-                request.review_at = watch.as_ref().and_then(Watch::review_at);
-                continue;
+            if response.status >= 200 || response.status == 101 {
+                break (response, head);
             }
-            // If the endpoint has refused the stream, `unanswered` tries to put the body back for another attempt.
-            Err(error) => return Err(request.unanswered(error, client, hooks.as_mut())),
+
+            // Forward an interim response, except to an HTTP/1.0 client, as a second `100 Continue`, or over the limit.
+            let is_repeated = response.status == 100 && request.is_continued;
+            request.is_continued |= response.status == 100;
+            interim_bytes = interim_bytes.saturating_add(head.len());
+            if !info.is_old && !is_repeated && interim_bytes <= INTERIM_MAX {
+                client.write_head(&head, false);
+                client.flush().await.map_err(ExchangeError::ClientGone)?;
+            }
         };
-        endpoint.consume(response.length);
-        request.progress_at = clock::now();
-        if !client.accepts_head(&head) {
-            return Err(ExchangeError::InvalidResponse("the head of the response is too large for the client"));
-        }
-        if response.status >= 200 || response.status == 101 {
-            break (response, head);
+
+        // After an error, another instance may get the request even without a retry policy.
+        let mut status = response.status;
+        let mut is_dropped = false;
+        let uploaded = if request.transfer.carried > 0 { request.sent } else { None };
+        if let Some(watch) = &mut watch {
+            status = watch.responded(&response, &head, uploaded);
+            let is_hedged = hooks.as_ref().is_some_and(|hooks| !hooks.state.waiting.is_empty());
+            is_dropped =
+                status >= 500 && request.put_back_if(client, hooks.as_mut(), || watch.diverts(&response, is_hedged));
         }
 
-        // Forward an interim response, except to an HTTP/1.0 client, as a second `100 Continue`, or over the limit.
-        let is_repeated = response.status == 100 && request.is_continued;
-        request.is_continued |= response.status == 100;
-        interim_bytes = interim_bytes.saturating_add(head.len());
-        if !info.is_old && !is_repeated && interim_bytes <= INTERIM_MAX {
-            client.write_head(&head, false);
-            client.flush().await.map_err(ExchangeError::ClientGone)?;
+        // The response has begun: stop the `100 Continue` timer, the copy for a refused stream, and the minimum upload
+        // rate.
+        request.continues_at = None;
+        request.kept = None;
+        request.rate = None;
+        request.review_at = None;
+
+        // The route either applies its header changes to the response, or drops it in order to retry the request.
+        let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
+        if is_dropped || hooks.as_mut().is_some_and(|hooks| !hooks.accept(&response, &mut head)) {
+            let endpoint_stays = request.is_fully_sent() && response.keeps_alive && discard(endpoint, response.body);
+            return Err(ExchangeError::Dropped { status, marked: response.marked, endpoint_stays });
         }
-    };
+        request.timeouts.attempt = None;
 
-    // After an error, another instance may get the request even without a retry policy.
-    let mut status = response.status;
-    let mut is_dropped = false;
-    let uploaded = if request.transfer.carried > 0 { request.sent } else { None };
-    if let Some(watch) = &mut watch {
-        status = watch.responded(&response, &head, uploaded);
-        let is_hedged = hooks.as_ref().is_some_and(|hooks| !hooks.state.waiting.is_empty());
-        is_dropped =
-            status >= 500 && request.put_back_if(client, hooks.as_mut(), || watch.diverts(&response, is_hedged));
-    }
-
-    // The response has begun: stop the `100 Continue` timer, the copy for a refused stream, and the minimum upload
-    // rate.
-    request.continues_at = None;
-    request.kept = None;
-    request.rate = None;
-    request.review_at = None;
-
-    // The route either applies its header changes to the response, or drops it in order to retry the request.
-    let client_stays = info.keeps_alive && request.transfer.body.is_done() && !response.ends_by_closing;
-    if is_dropped || hooks.as_mut().is_some_and(|hooks| !hooks.accept(&response, &mut head)) {
-        let endpoint_stays = request.is_fully_sent() && response.keeps_alive && discard(endpoint, response.body);
-        return Err(ExchangeError::Dropped { status, marked: response.marked, endpoint_stays });
-    }
-    request.timeouts.attempt = None;
-
-    // Forward the head, unless it has to wait for the gRPC status in the trailers.
-    let is_upgraded = response.status == 101;
-    let begun = clock::now();
-    let mut transfer = Transfer::new(response.body, response.framing);
-    transfer.stays_open = is_upgraded;
-    if let Some(encoding) = info.grpc_web {
-        transfer.translation = grpc_web::translate_response(&mut head, encoding).map(Box::new);
-    }
-    client.is_last_message = !client_stays;
-    if info.is_bridged && !transfer.body.is_done() {
-        transfer.held_back = Some(head.clone());
-    } else {
-        client.write_head(&head, transfer.body.is_done() && !is_upgraded);
-    }
-
-    // Forward the body.
-    let ended = std::future::poll_fn(|cx| {
-        let is_uploading = request.sent.is_none();
-        if is_uploading {
-            request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
+        // Forward the head, unless it has to wait for the gRPC status in the trailers.
+        let is_upgraded = response.status == 101;
+        let begun = clock::now();
+        let mut transfer = Transfer::new(response.body, response.framing);
+        transfer.stays_open = is_upgraded;
+        if let Some(encoding) = info.grpc_web {
+            transfer.translation = grpc_web::translate_response(&mut head, encoding).map(Box::new);
         }
-        let forwarded = transfer.poll(cx, endpoint, client, None);
-        // A gRPC call with a deadline has waited until now.
-        if (transfer.carried > 0 || matches!(forwarded, Poll::Ready(Ok(()))))
-            && let Some(watch) = watch.take()
-        {
-            watch.attempt.answered(uploaded);
-        }
-        if matches!(forwarded, Poll::Ready(Ok(()))) {
-            return Poll::Ready(Ok(()));
+        client.is_last_message = !client_stays;
+        if info.is_bridged && !transfer.body.is_done() {
+            transfer.held_back = Some(head.clone());
+        } else {
+            client.write_head(&head, transfer.body.is_done() && !is_upgraded);
         }
 
-        request.note_progress(transfer.carried);
-        if !is_uploading {
-            request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
+        // Forward the body.
+        let ended = std::future::poll_fn(|cx| {
+            let is_uploading = request.sent.is_none();
+            if is_uploading {
+                request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
+            }
+            let forwarded = transfer.poll(cx, endpoint, client, None);
+            // A gRPC call with a deadline has waited until now.
+            if (transfer.carried > 0 || matches!(forwarded, Poll::Ready(Ok(()))))
+                && let Some(watch) = watch.take()
+            {
+                watch.attempt.answered(uploaded);
+            }
+            if matches!(forwarded, Poll::Ready(Ok(()))) {
+                return Poll::Ready(Ok(()));
+            }
+
+            request.note_progress(transfer.carried);
+            if !is_uploading {
+                request.poll(cx, client, endpoint, transfer.carried, hooks.as_mut())?;
+            }
+            if forwarded.is_pending() {
+                client.charge_with(endpoint, 0);
+            }
+            forwarded.map_err(|side| match side {
+                Side::Reader(error) => ExchangeError::NoResponse(error),
+                Side::Invalid(wrong) => ExchangeError::NoResponse(io::Error::other(wrong)),
+                Side::TooLarge => ExchangeError::NoResponse(io::ErrorKind::FileTooLarge.into()),
+                Side::Writer(error) => ExchangeError::ClientGone(error),
+            })
+        });
+        let ended = ended.await;
+        // After a large response, closing has to linger, even if the client has announced that it sends nothing more.
+        client.has_sent_all &= transfer.carried < buffer::MUCH as u64;
+        client.interrupted = None;
+
+        if let Err(error) = ended {
+            // The client has received nothing of a response that was held back, so it can still get an error response.
+            if transfer.held_back.is_some() {
+                client.output.clear();
+                return Err(error);
+            }
+            client.interrupted = Some((response.status, transfer.carried));
+            let is_framed = !response.ends_by_closing && client.stream().is_none();
+            return Err(error.after_response_began(is_framed));
         }
-        if forwarded.is_pending() {
-            client.charge_with(endpoint, 0);
-        }
-        forwarded.map_err(|side| match side {
-            Side::Reader(error) => ExchangeError::NoResponse(error),
-            Side::Invalid(wrong) => ExchangeError::NoResponse(io::Error::other(wrong)),
-            Side::TooLarge => ExchangeError::NoResponse(io::ErrorKind::FileTooLarge.into()),
-            Side::Writer(error) => ExchangeError::ClientGone(error),
+
+        let has_bridged_call_failed = info.is_bridged && grpc_bridge::has_failed(transfer.trailers.as_deref());
+        Ok(Done {
+            status: response.status,
+            marked: response.marked,
+            head,
+            status_sent: if has_bridged_call_failed { 503 } else { response.status },
+            waited: request.sent.map_or(Duration::ZERO, |sent| begun.saturating_duration_since(sent)),
+            trailers: transfer.trailers,
+            received: request.received,
+            sent: request.sent,
+            begun,
+            request_bytes: request.transfer.carried,
+            answer_bytes: transfer.carried,
+            client_stays,
+            endpoint_stays: request.is_fully_sent() && response.keeps_alive,
         })
-    });
-    let ended = ended.await;
-    // After a large response, closing has to linger, even if the client has announced that it sends nothing more.
-    client.has_sent_all &= transfer.carried < buffer::MUCH as u64;
-    client.interrupted = None;
-
-    if let Err(error) = ended {
-        // The client has received nothing of a response that was held back, so it can still get an error response.
-        if transfer.held_back.is_some() {
-            client.output.clear();
-            return Err(error);
-        }
-        client.interrupted = Some((response.status, transfer.carried));
-        let is_framed = !response.ends_by_closing && client.stream().is_none();
-        return Err(error.after_response_began(is_framed));
     }
-
-    let has_bridged_call_failed = info.is_bridged && grpc_bridge::has_failed(transfer.trailers.as_deref());
-    Ok(Done {
-        status: response.status,
-        marked: response.marked,
-        head,
-        status_sent: if has_bridged_call_failed { 503 } else { response.status },
-        waited: request.sent.map_or(Duration::ZERO, |sent| begun.saturating_duration_since(sent)),
-        trailers: transfer.trailers,
-        received: request.received,
-        sent: request.sent,
-        begun,
-        request_bytes: request.transfer.carried,
-        answer_bytes: transfer.carried,
-        client_stays,
-        endpoint_stays: request.is_fully_sent() && response.keeps_alive,
-    })
 }
 
 impl Request {

@@ -50,37 +50,45 @@ pub(super) enum After {
 }
 
 /// Serves a client's HTTP/1.1 connection until one side ends it, or an HTTP/2 stream until its request has a response.
-pub(crate) async fn serve(mut client: Conn, caller: Rc<Caller>, current: ListenerHandle, pools: Rc<Pools>) {
-    let mut gone = None;
-    while let Some(next) = read(&mut client, &caller, &current, &mut gone).await {
-        WorkerStats::called();
-        let after = match next {
-            Next::Forward(request) => forward(&mut client, request, &caller, &current, &pools).await,
-            Next::Reply(reply) => send_reply(&mut client, reply, &caller, &pools).await,
-        };
+#[allow(clippy::manual_async_fn, reason = "the future of an async fn has its arguments twice")]
+pub(crate) fn serve(
+    mut client: Conn,
+    caller: Rc<Caller>,
+    current: ListenerHandle,
+    pools: Rc<Pools>,
+) -> impl Future<Output = ()> {
+    async move {
+        let mut gone = None;
+        while let Some(next) = read(&mut client, &caller, &current, &mut gone).await {
+            WorkerStats::called();
+            let after = match next {
+                Next::Forward(request) => forward(&mut client, request, &caller, &current, &pools).await,
+                Next::Reply(reply) => send_reply(&mut client, reply, &caller, &pools).await,
+            };
 
-        if after == After::Breaks {
-            return client.reset();
-        }
-        if let Some(stream) = client.stream() {
-            // A stream carries one request. Some clients only read the response after their whole upload, so the rest
-            // of it is discarded. Other proxies of the mesh stop at a reset.
-            if !stream.has_ended() && caller.peer.is_none() {
-                let _ = timeout(LATE_UPLOAD_MAX, Box::pin(discard_upload(&mut client))).await;
+            if after == After::Breaks {
+                return client.reset();
             }
-            return;
+            if let Some(stream) = client.stream() {
+                // A stream carries one request. Some clients only read the response after their whole upload, so the rest
+                // of it is discarded. Other proxies of the mesh stop at a reset.
+                if !stream.has_ended() && caller.peer.is_none() {
+                    let _ = timeout(LATE_UPLOAD_MAX, Box::pin(discard_upload(&mut client))).await;
+                }
+                return;
+            }
+            if after == After::Ends {
+                break;
+            }
         }
-        if after == After::Ends {
-            break;
-        }
-    }
 
-    // A stream only gets here if no request was read from it.
-    if let Some(stream) = client.stream() {
-        return stream.refuse();
+        // A stream only gets here if no request was read from it.
+        if let Some(stream) = client.stream() {
+            return stream.refuse();
+        }
+        // Closing a socket with unread input would reset it, and the client could lose the last response.
+        let _ = timeout(LINGER_MAX, Box::pin(client.linger())).await;
     }
-    // Closing a socket with unread input would reset it, and the client could lose the last response.
-    let _ = timeout(LINGER_MAX, Box::pin(client.linger())).await;
 }
 
 /// Sends a local reply, and records the request. If an authorization service or a shared rate limit refuses the

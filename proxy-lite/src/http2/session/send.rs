@@ -214,8 +214,9 @@ impl Session {
             let is_part_complete = data.len() == rest.len();
             let has_ended = is_part_complete && *is_last;
             if length > 0 {
-                // For a large body, make room for the whole batch at once.
-                if rest.len() > SMALL && self.output.capacity() - self.output.len() < frame::HEAD + length {
+                // For a large body, or many small ones, make room for the whole batch at once.
+                let is_much = rest.len() > SMALL || self.output.len() >= buffer::MUCH;
+                if is_much && self.output.capacity() - self.output.len() < frame::HEAD + length {
                     let free = batch + frame::HEAD + frame::SIZE_MAX - self.output.len();
                     buffer::reserve(&mut self.output, free);
                 }
