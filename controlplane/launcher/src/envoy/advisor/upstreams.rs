@@ -34,6 +34,9 @@ const SUSPICIOUS_MARGIN: Duration = Duration::from_millis(50);
 const SUSPICION: Duration = Duration::from_secs(3);
 const TIMES_PER_SECOND: f64 = 100.0;
 
+/// A burst of this many requests looks slow if it has begun just before a report, so the next report has to agree.
+const BURST: u32 = 8;
+
 /// The share of the requests that keep their retry policy while a service fails nearly all of them.
 const FUTILE_RETRY_PERCENT: u32 = 5;
 
@@ -55,6 +58,8 @@ struct Upstream {
     endpoints: BTreeMap<SocketAddr, Endpoint>,
     /// The requests that were abandoned at hanging endpoints, and are not reported yet.
     abandoned: u64,
+    /// Whether the previous report has looked slow.
+    was_slow: bool,
 }
 
 #[derive(Default)]
@@ -103,10 +108,11 @@ impl Upstreams {
                 health: ServiceHealth::new(criteria),
                 endpoints: BTreeMap::new(),
                 abandoned: 0,
+                was_slow: false,
             });
             let tallies = upstream.update(&counts, elapsed, now);
             requests += tallies.iter().map(|tally| f64::from(tally.begun)).sum::<f64>();
-            if upstream.is_suspicious(&tallies) {
+            if upstream.check_times(&tallies) {
                 self.suspicious_until = now + SUSPICION;
             }
         }
@@ -210,14 +216,18 @@ impl Upstream {
         tallies
     }
 
-    fn is_suspicious(&self, tallies: &[Tally]) -> bool {
+    /// Returns whether the exact times are needed.
+    fn check_times(&mut self, tallies: &[Tally]) -> bool {
         let Some(usual) = self.health.usual_time() else { return false };
         let limit = usual * SUSPICIOUS_FACTOR + SUSPICIOUS_MARGIN;
         // One request that happens to be under way at the moment of a report means nothing.
         let is_slow = |tally: &Tally| {
             (tally.waiting > 1 || tally.quickest.is_some()) && tally.answer_time > limit * tally.answered
         };
-        !self.health.is_well() || tallies.iter().any(is_slow)
+        let was_slow = std::mem::replace(&mut self.was_slow, tallies.iter().any(is_slow));
+
+        let is_suspicious = |tally: &Tally| is_slow(tally) && (was_slow || tally.waiting < BURST);
+        !self.health.is_well() || tallies.iter().any(is_suspicious)
     }
 }
 
@@ -257,6 +267,23 @@ impl Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_burst_is_suspicious_only_if_it_still_waits_at_the_next_report() {
+        let mut health = ServiceHealth::new(weft_resilience::health::Criteria::All);
+        health.set_instances(&[None]);
+        let quick = Tally { begun: 100, good: 100, answered: 100, answer_time: BUSY_INTERVAL, ..Tally::default() };
+        for report in 1..20 {
+            health.update(&[quick], BUSY_INTERVAL * report);
+        }
+
+        let mut upstream = Upstream { health, endpoints: BTreeMap::new(), abandoned: 0, was_slow: false };
+        let burst = Tally { waiting: 64, answer_time: BUSY_INTERVAL * 64, ..quick };
+        assert_eq!(
+            [burst, quick, burst, burst].map(|tally| upstream.check_times(&[tally])),
+            [false, false, false, true]
+        );
+    }
 
     #[test]
     fn only_requests_that_vanish_without_an_outcome_are_abandoned() {
