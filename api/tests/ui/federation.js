@@ -47,7 +47,7 @@ export function federation() {
       await visit(tab, 'services/web');
       await hasRow(tab, /pay peer east .* not known/);
       await tab.goto('../dc2/services/api');
-      await hasRow(tab, /web dc1 .* ms .* allowed by web → api/);
+      await hasRow(tab, /web dc1 .*\d m?s .* allowed by web → api/);
 
       await tab.goto('about:blank');
       await Promise.all([dc2.kill(), east.kill()]);
