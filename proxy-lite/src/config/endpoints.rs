@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use weft_names::gateway_path::{HASH_KEY, HASH_METADATA};
+use weft_names::gateway_path::{HASH_KEY, HASH_METADATA, PathName};
 use weft_proto::envoy::core::HealthStatus;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LbEndpoint};
@@ -87,7 +87,9 @@ impl Endpoint {
         };
         let address = NetAddr::read(endpoint.address.as_ref())?;
 
-        let gateway = endpoint.additional_addresses.first().map(|gateway| NetAddr::read(gateway.address.as_ref()));
+        // The additional addresses in a user's own cluster are no gateways.
+        let gateway = PathName::parse(&endpoint.hostname).and(endpoint.additional_addresses.first());
+        let gateway = gateway.map(|gateway| NetAddr::read(gateway.address.as_ref()));
         let path = gateway.transpose()?.map(|gateway| GatewayPath { gateway, server_name: endpoint.hostname.clone() });
 
         Ok(Self {
