@@ -8,7 +8,7 @@ use crate::namespace::Namespaces::FullNames;
 use crate::route::Access::{Management, OperatorRead, OperatorWrite, ServiceRead};
 use crate::route::Verb::{Delete, Get, Post};
 use crate::route::{Form, Route};
-use crate::v1::{datacenters, federation, limits, links};
+use crate::v1::{datacenters, detach, federation, impact, limits, links};
 
 pub(super) const ROUTES: &[Route] = &[
     Route::read("/v1/internal/federation-states", OperatorRead, FullNames, federation::states)
@@ -49,6 +49,18 @@ pub(super) const ROUTES: &[Route] = &[
         .params(&[param("force", Form::Bool, "Do not ask the primary, because it is lost.")])
         .answers("Bool")
         .about("Make this datacenter the primary; also needs acl:write"),
+    Route::act(Post, "/v1/weft/federation/detach", OperatorWrite, FullNames, task!(detach::begin))
+        .body("DetachRequest")
+        .answers("Bool")
+        .about("Take this secondary out of its federation, with a trust domain of its own; also needs acl:write"),
+    Route::act(Get, "/v1/weft/federation/detach", OperatorRead, FullNames, task!(detach::progress))
+        .answers("DetachProgress")
+        .about("Show what the detachment of a datacenter waits for"),
+    Route::act(Post, "/v1/weft/impact/detach", OperatorWrite, FullNames, task!(impact::detach))
+        .body("DetachRequest")
+        .answers("DetachImpact")
+        .audit(Audit::Read)
+        .about("Say what the detachment of this datacenter would do; also needs acl:write"),
     Route::look("/v1/weft/federation/set-aside", Management, FullNames, datacenters::set_aside)
         .scans_all(Rows::Config)
         .answers("SetAside")

@@ -105,6 +105,6 @@ pub(super) fn token_ttl(ttl: &str, default: GoDuration) -> Result<Duration, ApiE
     })
 }
 
-fn require_acl_write(call: &ApiCall) -> Result<(), ApiError> {
+pub(super) fn require_acl_write(call: &ApiCall) -> Result<(), ApiError> {
     call.require_now(&Permission::Global(GlobalResource::Acl, AccessLevel::Write))
 }

@@ -17,6 +17,7 @@ pub(crate) mod connect;
 pub(crate) mod coordinate;
 pub(crate) mod datacenters;
 pub(crate) mod defaults;
+pub(crate) mod detach;
 pub(crate) mod discovery_chain;
 pub(crate) mod edges;
 pub(crate) mod event;

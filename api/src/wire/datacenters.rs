@@ -11,7 +11,7 @@ use weft_state::StateView;
 
 use super::OpenEnum;
 use super::config_entry::Entry;
-use super::impact::RevivedRow;
+use super::impact::{Impact, RevivedRow};
 
 /// This datacenter and all others that it knows.
 #[derive(Default, Serialize, Deserialize)]
@@ -250,6 +250,53 @@ pub struct JoinTokenRequest {
     /// How long the token is valid, such as `1h`.
     #[serde(rename = "TTL")]
     pub ttl: String,
+}
+
+/// How a secondary datacenter leaves its federation.
+#[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DetachRequest {
+    /// Leave without asking the primary, because it is lost.
+    pub force: bool,
+    /// The accessor IDs of global tokens that stay valid in this datacenter, and are deleted in the federation.
+    pub take_tokens: Vec<String>,
+    /// The accessor IDs of global tokens that stay valid only in the federation, although this datacenter has used them.
+    pub leave_tokens: Vec<String>,
+    /// How long running calls may take to finish before the previous roots are removed. The default is `10s`.
+    pub drain: String,
+    /// With ACLs, a new UUID that becomes the secret of this datacenter's management token.
+    pub management_secret: String,
+}
+
+impl DetachRequest {
+    /// The description of the token with the `management_secret`.
+    pub const TOKEN_DESCRIPTION: &str = "Management token of the detached datacenter";
+}
+
+/// What would happen if this datacenter left its federation.
+#[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DetachImpact {
+    pub impact: Impact,
+    /// Why the request would be refused.
+    pub obstacles: Vec<String>,
+    /// Whether the request needs a `ManagementSecret`.
+    pub needs_management_secret: bool,
+}
+
+/// How far a detachment has come.
+#[derive(Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DetachProgress {
+    /// Whether the federation of this datacenter has ended.
+    pub detached: bool,
+    /// What remains to be done before the two sides refuse each other's certificates.
+    pub waiting: Vec<String>,
+    /// The datacenters that have left this primary, and have not finished.
+    pub leaving: Vec<Datacenter>,
 }
 
 /// The response of `/v1/weft/federation/token`.

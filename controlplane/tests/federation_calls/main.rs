@@ -8,6 +8,7 @@ mod answers;
 mod calls;
 mod canaries;
 mod demo;
+mod detach;
 mod enforced;
 mod failover;
 mod names;

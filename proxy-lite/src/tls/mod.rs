@@ -154,6 +154,12 @@ impl Identity {
         !self.roots.has_revoked(peer) && self.is_signed_by_its_domain(peer)
     }
 
+    /// Whether a peer that is no longer believed is a service of this mesh whose certificate was not revoked.
+    pub(crate) fn is_only_outdated(&self, peer: &Peer) -> bool {
+        use weft_names::spiffe::trust_domain_of;
+        !self.roots.has_revoked(peer) && trust_domain_of(&peer.id) == trust_domain_of(&self.own.id)
+    }
+
     /// Whether the certificate of a connected peer chains to a root of its trust domain. It does not matter whether
     /// the certificate has expired since the handshake.
     fn is_signed_by_its_domain(&self, peer: &Peer) -> bool {

@@ -253,13 +253,18 @@ async fn until_cut(current: &ListenerHandle, chain: &str, suite: Option<CipherSu
     sleep(CUT_GRACE).await;
 }
 
-/// Waits until the certificate of a client chains to none of the trusted roots any more.
+/// Waits until the certificate of a client is revoked, or chains to none of the trusted roots any more.
 async fn until_distrusted(current: &ListenerHandle, mut identity: Arc<Identity>, caller: &Peer) {
     loop {
         // Check before the first wait, too: the trusted roots may have changed during the TLS handshake.
         let Some(live) = current.get() else { return std::future::pending().await };
         if let Some((_, newest)) = &live.secured {
             if !newest.has_roots_of(&identity) && !newest.believes(caller) {
+                // Envoy keeps using a connection after its certificate was renewed, so it is asked to reconnect.
+                if live.is_http() && newest.is_only_outdated(caller) {
+                    current.drain();
+                    Box::pin(sleep(CUT_GRACE)).await;
+                }
                 return;
             }
             identity = Arc::clone(newest);

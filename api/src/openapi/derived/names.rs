@@ -60,6 +60,7 @@ pub(super) const REQUESTS: &[Named] = named! {
     ExactIntentionRequest => v1::connect::intention_exact::ExactRequest,
     GroupTokenRequest => wire::machine::GroupTokenRequest,
     IntentionRequest => v1::connect::intention_by_id::IntentionRequest,
+    DetachRequest => wire::datacenters::DetachRequest,
     JoinTokenRequest => wire::datacenters::JoinTokenRequest,
     MachineGrantRequest => wire::machine::MachineGrantRequest,
     MachineTokenRequest => wire::machine::MachineTokenRequest,
@@ -162,6 +163,8 @@ pub(super) const ANSWERS: &[Named] = named! {
     Intentions => Vec<wire::intention::IntentionRow>,
     /// Data for weft's own servers and tests, whose fields may change in any version.
     InternalData => Map<String, Value>,
+    DetachImpact => wire::datacenters::DetachImpact,
+    DetachProgress => wire::datacenters::DetachProgress,
     JoinToken => wire::datacenters::JoinTokenAnswer,
     /// The entries, or with `keys` only their keys.
     KeysOrNames => Vec<Either<wire::kv::KvRow, String>>,

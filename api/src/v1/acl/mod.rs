@@ -10,7 +10,7 @@ pub(crate) mod oidc;
 pub(crate) mod policy;
 pub(crate) mod replication;
 pub(crate) mod role;
-mod secret;
+pub(super) mod secret;
 pub(crate) mod templated_policy;
 pub(crate) mod token;
 pub(crate) mod translate;

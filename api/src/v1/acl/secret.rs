@@ -11,7 +11,7 @@ use crate::error::ApiError;
 use crate::wire::acl::HIDDEN;
 
 /// Gives a token the stored forms of this secret.
-pub(super) fn set(call: &ApiCall, token: &mut Token, secret: &str) -> Result<(), ApiError> {
+pub(in crate::v1) fn set(call: &ApiCall, token: &mut Token, secret: &str) -> Result<(), ApiError> {
     let agent = &call.host.agent;
     let secret = Secret::from(secret);
     let sealed = agent.reveals_secrets.then(|| sealing::seal_secret(&agent.sealing_keys, token, &secret)).transpose();

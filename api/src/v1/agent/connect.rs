@@ -111,7 +111,7 @@ pub(crate) async fn authorize(call: ApiCall) -> ApiResult {
 
     let view = StateView::new(&state);
     let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
-    let verdict = if id.trust_domain().as_str() == trust_domain {
+    let verdict = if view.trust_domains().is_some_and(|domains| domains.contains(id.trust_domain().as_str())) {
         decision(&call, &view, &source, &target)
     } else {
         let reason = format!("The identity is of the trust domain {}, not of {trust_domain}", id.trust_domain());

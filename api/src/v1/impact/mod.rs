@@ -17,6 +17,7 @@ use super::datacenters::{known_name, refused};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
+use crate::wire::datacenters::DetachImpact;
 use crate::wire::impact::{CallEnd, KnownCall, KnownCalls};
 
 /// Lists the known calls of this datacenter, for the dry runs of the others.
@@ -82,6 +83,37 @@ pub(crate) async fn forget(call: ApiCall) -> ApiResult {
         };
         Some(reason)
     })))
+}
+
+/// The calls between this secondary and other clusters, which would end if it left its federation.
+pub(crate) async fn detach(call: ApiCall) -> ApiResult {
+    let (options, _) = super::detach::options(&call).await?;
+    let plan = call.host.server()?.datacenters.plan_detachment(options).await.map_err(refused)?;
+    let local = &call.host.agent.node.datacenter;
+
+    let mut notes = vec![
+        format!("failovers and prepared queries no longer lead into or out of {local}"),
+        "both sides replace all certificates, so TCP connections and long streams must reconnect".to_owned(),
+        "a request to an Envoy can fail if it outlasts that Envoy's --drain-time-s, by default one second".to_owned(),
+    ];
+    notes.extend(plan.notes);
+
+    let impact = KnownCalls::in_all_datacenters(&call).await?.judge(notes, |known_call| {
+        if known_call.ends().all(|end| end.datacenter != *local) {
+            None
+        } else if known_call.has_peer() {
+            Some(other_trust_domain(known_call).to_owned())
+        } else if known_call.from.datacenter == known_call.to.datacenter {
+            None
+        } else {
+            Some(format!("{local} leaves the federation; a peering can bring the call back"))
+        }
+    });
+    Ok(Answer::json(DetachImpact {
+        impact,
+        obstacles: plan.obstacles,
+        needs_management_secret: call.host.access.enabled(),
+    }))
 }
 
 /// The calls of this datacenter, which would get the trust domain and the intentions of its configured primary.

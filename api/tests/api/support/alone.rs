@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 use weft_calls::ServersAsked;
 use weft_host::canary::StepQuestion;
+use weft_host::detach::{DetachOptions, DetachPlan};
 use weft_host::*;
 use weft_metrics::Gauge;
 use weft_model::peering::PeeringOp;
@@ -68,6 +69,18 @@ impl Datacenters for Alone {
 
     fn become_secondary(&self) -> BoxFuture<'_, Result<(), ClusterError>> {
         refused()
+    }
+
+    fn plan_detachment(&self, _: DetachOptions) -> BoxFuture<'_, Result<DetachPlan, ClusterError>> {
+        refused()
+    }
+
+    fn detach(&self, _: DetachOptions) -> BoxFuture<'_, Result<(), ClusterError>> {
+        refused()
+    }
+
+    fn detachment_waits(&self) -> BoxFuture<'_, Vec<String>> {
+        nothing()
     }
 
     fn check_join(&self) -> BoxFuture<'_, Result<(), ClusterError>> {

@@ -301,6 +301,7 @@ fn first_ca() -> Command {
     let ca = CaState {
         trust_domain: TRUST_DOMAIN.into(),
         request_key: None,
+        retirement: None,
         revoked: Default::default(),
         config: CaConfig {
             provider: "consul".into(),

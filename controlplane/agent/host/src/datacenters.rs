@@ -15,6 +15,7 @@ use weft_policy::canary::Observation;
 use weft_state::FailoverResult;
 
 use crate::canary::StepQuestion;
+use crate::detach::{DetachOptions, DetachPlan};
 use crate::{Change, ClusterError, VisibleEnforcement};
 
 /// The servers of other datacenters.
@@ -74,6 +75,15 @@ pub trait Datacenters: Send + Sync {
 
     /// Makes this datacenter the primary; with `is_forced`, also if the primary does not answer.
     fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), ClusterError>>;
+
+    /// Says what [`Datacenters::detach`] would do.
+    fn plan_detachment(&self, options: DetachOptions) -> BoxFuture<'_, Result<DetachPlan, ClusterError>>;
+
+    /// Takes this secondary out of its federation. Both sides then replace their CA roots in the background.
+    fn detach(&self, options: DetachOptions) -> BoxFuture<'_, Result<(), ClusterError>>;
+
+    /// What a detachment from or of this datacenter waits for; empty if none is under way.
+    fn detachment_waits(&self) -> BoxFuture<'_, Vec<String>>;
 }
 
 /// Why nothing is known about another datacenter. The text follows the datacenter's name.

@@ -7,6 +7,7 @@ pub mod advice;
 pub mod audit;
 pub mod canary;
 mod datacenters;
+pub mod detach;
 pub mod documents;
 pub mod forwarded;
 pub mod http_settings;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::names::ServiceName;
+use crate::retirement::{DomainChange, Retirement, Stage};
 use crate::time::{GoDuration, Timestamp};
 
 /// A PEM-encoded private key, hidden in debug output.
@@ -110,7 +111,7 @@ pub struct CaRoot {
 /// The state of the certificate authority. Commands replace it as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct CaState {
-    /// The trust domain of SPIFFE IDs: `<cluster uuid>.consul`. It never changes.
+    /// The trust domain of SPIFFE IDs: `<cluster uuid>.consul`. It changes only when a datacenter joins or leaves a federation.
     pub trust_domain: String,
     pub config: CaConfig,
     /// The trusted root certificates. At most one is active.
@@ -122,6 +123,8 @@ pub struct CaState {
     /// Apply keeps each one until its end.
     #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
     pub revoked: std::collections::BTreeMap<String, Revocation>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retirement: Option<Retirement>,
 }
 
 /// The revocation of all leaves of one holder or root.
@@ -150,6 +153,33 @@ impl CaRoot {
 }
 
 impl CaState {
+    /// The retirement of roots that has not finished.
+    #[must_use]
+    pub fn retiring(&self) -> Option<&Retirement> {
+        self.retirement.as_ref().filter(|retirement| retirement.stage != Stage::Done)
+    }
+
+    /// The change of the trust domain that has not finished.
+    #[must_use]
+    pub fn domain_change(&self) -> Option<&DomainChange> {
+        self.retiring()?.domain_change.as_ref()
+    }
+
+    /// Whether the active root is one that is being retired.
+    #[must_use]
+    pub fn signs_with_retiring_root(&self) -> bool {
+        self.retiring().zip(self.active_root()).is_some_and(|(retirement, root)| retirement.roots.contains(&root.id))
+    }
+
+    /// The trust domain of new leaves. It changes with the active root, and so before `trust_domain` does.
+    #[must_use]
+    pub fn leaf_domain(&self) -> &str {
+        match self.domain_change() {
+            Some(change) if !self.signs_with_retiring_root() => &change.to,
+            Some(_) | None => &self.trust_domain,
+        }
+    }
+
     /// The staged root, or else the active one.
     #[must_use]
     pub fn newest_root(&self) -> Option<&CaRoot> {

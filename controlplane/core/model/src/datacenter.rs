@@ -1,10 +1,13 @@
 //! The other datacenters that the servers of this one know, and the federation to which this one belongs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
-use crate::acl::SecretHash;
+use crate::acl::{SecretHash, Token};
+use crate::ca::CaState;
 use crate::peering::PeeringOp;
 use crate::replication::{Feed, Replication};
 use crate::{Datacenter, NodeName, Timestamp};
@@ -169,6 +172,46 @@ pub enum FederationOp {
     CancelRebuild,
     /// Empties the list of the objects that have come back after their deletion. The objects stay.
     KeepRevived,
+    Detach(Box<DetachOp>),
+}
+
+/// The writes by which a secondary leaves its federation, in their order.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum DetachOp {
+    /// In the primary: ends the secondary's membership, deletes the global tokens that it takes along, and begins to
+    /// retire the roots under which it can sign.
+    Release { secondary: Datacenter, tokens: BTreeSet<Uuid>, drain: Duration },
+    /// In the secondary: makes it independent.
+    Leave(Box<Leave>),
+    /// In the primary: forgets the released datacenter. A primary that is now alone becomes independent too.
+    Part { secondary: Datacenter, used_token: Option<SecretHash> },
+}
+
+/// See [`DetachOp::Leave`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Leave {
+    /// The CA with the first root of the new trust domain, and the modify index of the CA that it replaces.
+    pub ca: CaState,
+    pub ca_index: u64,
+    /// The global tokens that stay. All others are deleted.
+    pub tokens: BTreeSet<Uuid>,
+    /// The new management token of a datacenter with ACLs.
+    pub management: Option<Token>,
+    pub detachment: Detachment,
+}
+
+/// What a datacenter remembers of a federation that has ended. Its configuration may still name a primary, which it no
+/// longer follows by itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Detachment {
+    /// The trust domain that the datacenter has given up, by which it recognizes its older snapshots.
+    pub former_domain: Option<String>,
+    /// The former primary, for as long as the two stay connected to follow each other's progress.
+    pub former_primary: Option<Datacenter>,
+    /// The join token in the configuration, which cannot be used again.
+    pub used_token: Option<SecretHash>,
 }
 
 /// A text that is not the name of a datacenter.

@@ -188,6 +188,9 @@ pub const LAST_RESORT: u32 = VERSION_0_5;
 /// The feature level from which all servers configure mesh gateways so that callers can choose an instance.
 pub const GATEWAY_PATHS: u32 = VERSION_0_5;
 
+/// The feature level from which a secondary can leave its federation with a trust domain of its own.
+pub const DETACHMENT: u32 = VERSION_0_5;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -407,10 +410,15 @@ pub const FEATURES: &[Feature] = &[
     // An older server would refuse each later edit of the entry. It stores a copy unchanged, so that needs no level.
     Feature {
         level: VERSION_0_5,
-        name: "adaptive_resilience in cluster-defaults",
+        name: "the settings of 0.5.0 in cluster-defaults",
         is_written_by: |command| {
             writes_entry(command, |entry| entry.kind() == Kind::ClusterDefaults && entry.level() >= VERSION_0_5)
         },
+    },
+    Feature {
+        level: DETACHMENT,
+        name: "detached datacenters",
+        is_written_by: |command| matches!(command, Command::Federation(op) if matches!(**op, FederationOp::Detach(_))),
     },
 ];
 

@@ -42,6 +42,7 @@ pub mod regexp;
 pub mod registration;
 pub mod remembered;
 pub mod replication;
+pub mod retirement;
 pub mod revocation;
 #[cfg(feature = "schema")]
 mod schema;

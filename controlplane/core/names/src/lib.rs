@@ -27,7 +27,7 @@ pub mod stats;
 pub use cluster_name::ClusterName;
 pub use network::Network;
 pub use server_name::{Labels, Place, ServerName};
-pub use spiffe::{Identity, SpiffeError, SpiffeId, TrustDomain};
+pub use spiffe::{Domains, Identity, SpiffeError, SpiffeId, TrustDomain};
 
 /// The admin partition of all services.
 pub const PARTITION: &str = "default";

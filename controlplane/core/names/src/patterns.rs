@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::namespace;
-use crate::spiffe::{SCHEME, escape};
+use crate::spiffe::{Domains, SCHEME, escape};
 
 /// Two groups that together are [`without_datacenter`](crate::spiffe::without_datacenter) of an ID.
 pub const AROUND_DATACENTER: &str = "^(.*?/dc/)[^/]*(/svc/.*)$";
@@ -12,16 +12,16 @@ const SEGMENT: &str = "[^/]+";
 
 /// The IDs of a service in any datacenter, or those of all services that a wildcard stands for.
 #[must_use]
-pub fn service(name: &str, trust_domain: &str) -> String {
+pub fn service<'a>(name: &str, domains: impl Into<Domains<'a>>) -> String {
     let segment = |text: &str| if text == "*" { SEGMENT.to_owned() } else { literal(&escape(text).to_string()) };
     let (namespace, local) = namespace::split(name);
-    id(&path(&segment(namespace), &segment(local)), trust_domain)
+    id(&path(&segment(namespace), &segment(local)), domains.into())
 }
 
 /// The IDs of the services of a wildcard except `others`, which may be narrower wildcards. If the names in `others` are too
 /// long, it matches them too.
 #[must_use]
-pub fn services_but(wildcard: &str, others: &[impl AsRef<str>], trust_domain: &str) -> String {
+pub fn services_but<'a>(wildcard: &str, others: &[impl AsRef<str>], domains: impl Into<Domains<'a>>) -> String {
     let mut excluded = BTreeMap::<&str, Vec<String>>::new();
     for (namespace, local) in others.iter().map(|name| namespace::split(name.as_ref())) {
         excluded.entry(namespace).or_default().push(escape(local).to_string());
@@ -32,27 +32,31 @@ pub fn services_but(wildcard: &str, others: &[impl AsRef<str>], trust_domain: &s
         lengths.extend(excluded.keys().map(|name| name.len()));
     }
     if lengths.iter().any(|length| *length > 256) || lengths.iter().sum::<usize>() > 16_384 {
-        return service(wildcard, trust_domain);
+        return service(wildcard, domains);
     }
 
     let within =
         |namespace: &str| path(namespace, &name_but(excluded.get(namespace).into_iter().flatten().map(String::as_str)));
     if wildcard != namespace::ALL {
-        return id(&within(namespace::split(wildcard).0), trust_domain);
+        return id(&within(namespace::split(wildcard).0), domains.into());
     }
 
     let any = escape("*").to_string();
     let partly = excluded.iter().filter(|(_, names)| !names.contains(&any)).map(|(namespace, _)| within(namespace));
     let ways = Vec::from_iter(partly.chain([path(&name_but(excluded.keys().copied()), SEGMENT)]));
-    id(&format!("(?:{})", ways.join("|")), trust_domain)
+    id(&format!("(?:{})", ways.join("|")), domains.into())
 }
 
 fn path(namespace: &str, service: &str) -> String {
     format!("{namespace}/dc/{SEGMENT}/svc/{service}")
 }
 
-fn id(path: &str, trust_domain: &str) -> String {
-    format!("^{SCHEME}{}/ns/{path}$", literal(trust_domain))
+fn id(path: &str, domains: Domains<'_>) -> String {
+    let domain = match domains.alias {
+        Some(_) => format!("(?:{})", Vec::from_iter(domains.iter().map(literal)).join("|")),
+        None => literal(domains.current),
+    };
+    format!("^{SCHEME}{domain}/ns/{path}$")
 }
 
 /// No name is empty, so the regular expression must exclude the empty path segment too.

@@ -11,7 +11,7 @@ use std::str::FromStr;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_decode_str, utf8_percent_encode};
 
 use crate::namespace;
-pub use trust_domain::TrustDomain;
+pub use trust_domain::{Domains, TrustDomain};
 
 /// The longest SPIFFE id that the standard asks implementations to take.
 const MAX_LENGTH: usize = 2048;

@@ -85,6 +85,8 @@ pub enum PeeringError {
     TooMany,
     #[error("cannot create a peering within the same cluster or federation: both sides have the trust domain {0}")]
     OwnTrustDomain(String),
+    #[error("this datacenter is changing its trust domain: wait until `weft datacenter detach` has finished")]
+    TrustDomainChanges,
     #[error(
         "the peer {peer:?} has the trust domain {trust_domain} already, and each trust domain can have one \
          peering: delete the other one first"
@@ -93,6 +95,27 @@ pub enum PeeringError {
 }
 
 weft_model::into_message!(PeeringError);
+
+/// Why a datacenter cannot leave its federation, or cannot do something else meanwhile.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DetachError {
+    #[error("this datacenter belongs to no federation")]
+    Independent,
+    #[error("this datacenter is the primary: make another one the primary first, with `weft datacenter promote`")]
+    Primary,
+    #[error("this datacenter has not finished joining {0}: see `weft datacenter list`")]
+    IncompleteCopy(Datacenter),
+    #[error("the primary of the federation is changing: try again")]
+    NotThePrimary,
+    #[error("datacenter {0} is no longer a member of the federation, so it can take no further tokens")]
+    NotAMember(Datacenter),
+    #[error(
+        "a datacenter is still being detached: wait for `weft datacenter detach`, or if it has finished, run `weft datacenter forget`"
+    )]
+    Unfinished,
+}
+
+weft_model::into_message!(DetachError);
 
 /// Why this datacenter cannot become the primary.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

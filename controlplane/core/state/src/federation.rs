@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use imbl::{OrdMap, Vector};
+use imbl::{OrdMap, OrdSet, Vector};
 use serde::{Deserialize, Serialize};
 use weft_model::acl::SecretHash;
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
-use weft_model::datacenter::{Federation, JoinGrant, OtherDatacenters};
+use weft_model::datacenter::{Detachment, Federation, JoinGrant, OtherDatacenters};
 use weft_model::peering::Peering;
 use weft_model::replication::{Cursor, Feed, ImportedInstance, Listing, Origin, Row};
-use weft_model::{NodeName, ServiceId, Topic};
+use weft_model::{Datacenter, NodeName, ServiceId, Topic};
 
 /// Identifies an imported instance.
 pub(crate) type ImportedKey = (Origin, Listing, NodeName, ServiceId);
@@ -35,6 +35,14 @@ pub(crate) struct FederationTables {
     /// because older servers cannot decode them: they would report a snapshot as damaged instead of naming its feature
     /// level.
     pub(crate) touched: OrdMap<Topic, u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) detachment: Option<Detachment>,
+    /// The former secondaries of this primary that are still connected to it.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    pub(crate) released: OrdSet<Datacenter>,
+    /// The global tokens that former secondaries have taken along, and that no restore may bring back.
+    #[serde(skip_serializing_if = "OrdSet::is_empty")]
+    pub(crate) released_tokens: OrdSet<uuid::Uuid>,
 }
 
 impl FederationTables {

@@ -58,7 +58,9 @@ pub use apply::{Applied, apply, apply_in_place};
 pub use codec::DecodeError;
 pub use diff::CheckChange;
 pub use edge_memory::EdgeMemory;
-pub use error::{JoinTokenError, JoinTokenFault, MachineJoinError, PeeringError, PromotionError, ResolveQueryError};
+pub use error::{
+    DetachError, JoinTokenError, JoinTokenFault, MachineJoinError, PeeringError, PromotionError, ResolveQueryError,
+};
 pub use lock_delay::LockDelay;
 pub use mesh_destinations::{MeshDestination, Redirection, Sidecar};
 pub use messages::{Frame, change_size, decode_command, encode_command, row_size};

@@ -6,6 +6,7 @@ use imbl::OrdMap;
 use serde_json::Value;
 use weft_model::Topic;
 use weft_model::config_entry::{AccessLogs, Kind, PROXY_DEFAULTS_NAME};
+use weft_names::Domains;
 
 use crate::{Changes, State, StateView};
 
@@ -55,7 +56,9 @@ impl State {
         let new = StateView::new(self);
         let mut found = Vec::new();
         for topic in &changed.0 {
-            if matches!(topic, Topic::Ca) && old.trust_domain() != new.trust_domain() {
+            if matches!(topic, Topic::Ca)
+                && (old.trust_domains(), old.refused_domain()) != (new.trust_domains(), new.refused_domain())
+            {
                 found.push(Topic::TrustDomain);
             } else if let Topic::ConfigEntry(Kind::ProxyDefaults, _) = topic {
                 found.extend((old.listener_defaults() != new.listener_defaults()).then_some(Topic::ListenerDefaults));
@@ -76,6 +79,28 @@ impl<'a> StateView<'a> {
         let ca = &self.state().ca.as_ref()?.value;
         let has_root = ca.roots.iter().any(|root| !root.root_cert.trim().is_empty());
         Some(ca.trust_domain.as_str()).filter(|domain| has_root && !domain.is_empty())
+    }
+
+    /// The trust domains whose identities are those of this mesh: two while it changes its trust domain.
+    #[must_use]
+    pub fn trust_domains(&self) -> Option<Domains<'a>> {
+        let current = self.trust_domain()?;
+        let retirement = self.state().ca.as_ref()?.value.retirement.as_ref();
+        Some(Domains { current, alias: retirement.and_then(|retirement| retirement.alias()) })
+    }
+
+    /// The previous trust domain, for as long as its connections may stay open.
+    #[must_use]
+    pub fn draining_domain(&self) -> Option<&'a str> {
+        self.trust_domains()?.alias?;
+        Some(&self.state().ca.as_ref()?.value.domain_change()?.from)
+    }
+
+    /// The trust domain that this mesh has just given up, and of which connections may still be open.
+    #[must_use]
+    pub fn refused_domain(&self) -> Option<&'a str> {
+        self.note(Topic::TrustDomain);
+        self.state().ca.as_ref()?.value.retirement.as_ref()?.refused_domain()
     }
 
     /// See [`ListenerDefaults`].

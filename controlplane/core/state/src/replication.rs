@@ -240,6 +240,7 @@ impl State {
             roots,
             request_key: None,
             revoked: ca.revoked.clone(),
+            retirement: None,
         }))
     }
 }

@@ -26,6 +26,10 @@ pub enum CaError {
     },
     #[error("PrivateKey: a secondary datacenter has the roots of its primary: set the root there")]
     RootInSecondary,
+    #[error("this datacenter is changing its trust domain: wait until `weft datacenter detach` has finished")]
+    TrustDomainChanges,
+    #[error("a detached datacenter can sign certificates under the key of this root: use a root with a new key")]
+    RetiringKey,
     /// The certificate chain of an outside CA cannot be installed.
     #[error("invalid certificate chain: {0}")]
     Chain(String),

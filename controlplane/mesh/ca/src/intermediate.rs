@@ -65,6 +65,7 @@ pub fn follow(secondary: &CaState, primary: &CaState) -> Result<CaState, CaError
         roots,
         request_key: None,
         revoked: primary.revoked.clone(),
+        retirement: None,
     })
 }
 

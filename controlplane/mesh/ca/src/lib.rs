@@ -25,6 +25,7 @@ pub mod leaf;
 pub mod outside;
 mod pem;
 pub mod renewal;
+pub mod retirement;
 pub mod root;
 pub mod rotation;
 pub mod seal;

@@ -82,6 +82,7 @@ pub fn bootstrap(
         roots: vec![first],
         request_key: None,
         revoked: Default::default(),
+        retirement: None,
     })
 }
 
@@ -185,7 +186,10 @@ pub fn prune(state: &CaState, now: Timestamp) -> Result<Option<CaState>, CaError
 /// # Errors
 /// A stored certificate is invalid.
 pub fn distrust_former(state: &CaState) -> Result<CaState, CaError> {
-    let is_former = |root: &CaRoot| !root.active && root.rotated_out_at.is_some();
+    distrust(state, &|root| !root.active && root.rotated_out_at.is_some())
+}
+
+pub(crate) fn distrust(state: &CaState, is_former: &dyn Fn(&CaRoot) -> bool) -> Result<CaState, CaError> {
     let mut next = with_roots(state, &|root| !is_former(root))?;
     next.revoked.extend(state.roots.iter().filter(|root| is_former(root)).map(|root| {
         let services = BTreeSet::from([weft_names::namespace::ALL.into()]);
@@ -309,6 +313,10 @@ pub(crate) fn add_successor(
     activation: Activation,
     inputs: &PlanInputs,
 ) -> Result<CaState, CaError> {
+    if state.domain_change().is_some() {
+        return Err(CaError::TrustDomainChanges);
+    }
+
     let trust_domain: TrustDomain = state.trust_domain.parse()?;
     let next_state = |config, roots| CaState {
         trust_domain: state.trust_domain.clone(),
@@ -316,6 +324,7 @@ pub(crate) fn add_successor(
         roots,
         request_key: state.request_key.clone(),
         revoked: state.revoked.clone(),
+        retirement: state.retirement.clone(),
     };
     let active = state.active_root().ok_or(CaError::NoActiveRoot)?;
 
@@ -324,6 +333,8 @@ pub(crate) fn add_successor(
     if successor.id == active.id {
         return Ok(next_state(config, roots));
     }
+
+    crate::retirement::check_successor(state, &successor)?;
 
     // A promoted secondary has only an intermediate of the active root, which cannot sign another CA.
     let has_only_intermediate = crate::intermediate::of_root(active).is_some();
@@ -374,7 +385,7 @@ fn earlier_cross_certs(active: &CaRoot) -> impl Iterator<Item = String> {
 
 /// Creates the root that the CA settings ask for: the operator's root, a generated certificate for the operator's key,
 /// or a generated certificate and key.
-fn new_root(
+pub(crate) fn new_root(
     trust_domain: &TrustDomain,
     settings: &CaSettings,
     inputs: &PlanInputs,

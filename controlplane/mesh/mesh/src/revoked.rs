@@ -11,6 +11,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::mutant::{self, Mutant};
 use weft_model::names::ALL;
 use weft_model::revocation::{Holder, RevokedHolder};
+use weft_names::Domains;
 use weft_names::holder::{REVOKED_LINE, REVOKED_LIST};
 use weft_state::StateView;
 use weft_state::revoked::Holders;
@@ -50,6 +51,9 @@ impl Revoked {
         });
 
         let mut revoked = Self::default();
+        if let Some(alias) = &rules.domain_alias {
+            revoked.add(alias, own.clone());
+        }
         revoked.add(&rules.trust_domain, own);
         for (peer, trust) in importers.iter().filter(|(_, trust)| peer_domains.contains(&trust.domain)) {
             revoked.add_peer(view, peer, &trust.domain);
@@ -96,14 +100,16 @@ impl Revoked {
         Some(Notice::new(format!("service {}", inbound.service), reason))
     }
 
-    /// The holders that may be among some callers. `own_domain` is the trust domain of this mesh.
+    /// The holders that may be among some callers. `own` are the trust domains of this mesh.
     #[must_use]
-    pub fn among(&self, callers: &Principal, own_domain: &str) -> Self {
-        let domain = if let Principal::OfPeer(domain, _) = callers { domain.as_str() } else { own_domain };
-        let selected = self.0.get(domain).into_iter().flatten().filter(|(service, _)| includes(callers, service));
+    pub fn among(&self, callers: &Principal, own: Domains<'_>) -> Self {
+        let domains = if let Principal::OfPeer(domain, _) = callers { domain.as_str().into() } else { own };
 
         let mut revoked = Self::default();
-        revoked.add(domain, selected.map(|(service, holders)| (service.clone(), holders.clone())).collect());
+        for domain in domains.iter() {
+            let selected = self.0.get(domain).into_iter().flatten().filter(|(service, _)| includes(callers, service));
+            revoked.add(domain, selected.map(|(service, holders)| (service.clone(), holders.clone())).collect());
+        }
         revoked
     }
 

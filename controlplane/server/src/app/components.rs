@@ -1,5 +1,6 @@
 //! Creates the components of a server and connects them. Nothing runs until `tasks` starts it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use weft_access::Acl;
 use weft_calls::{AllServers, Handlers};
 use weft_federation::datacenters::{self, Datacenters, LocalRollouts, Registry, WeakDatacenters};
 use weft_federation::peering::Peerings;
+use weft_host::detach::Straggler;
 use weft_host::{Change, Enforcement, Host, OpenCluster, ServerParts};
 use weft_mesh::Mesh;
 use weft_model::settings::LIMIT_LOG_FILES;
@@ -254,6 +256,18 @@ impl LocalRollouts for DatacenterRollouts {
 
     fn of_policy(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement> {
         self.0.of_policy(change, max_wait).boxed()
+    }
+
+    fn stragglers<'a>(
+        &'a self,
+        roots: &'a BTreeSet<String>,
+        stage_began: weft_model::Timestamp,
+    ) -> BoxFuture<'a, Vec<Straggler>> {
+        self.0.stragglers(roots, stage_began).boxed()
+    }
+
+    fn holders(&self) -> BoxFuture<'_, BTreeSet<weft_model::revocation::Holder>> {
+        self.0.holders().boxed()
     }
 
     fn ignores_revocations<'a>(&'a self, peer: &'a str) -> BoxFuture<'a, bool> {

@@ -23,6 +23,7 @@ use weft_state::{State, secret_hash};
 use super::Datacenters;
 use super::canary::CANARY;
 use super::certificates::INTERMEDIATE;
+use super::detach::{PART, RELEASE, STRAGGLERS, SURVEY, WAITS};
 use super::feeds::{INSTANCE_FEED, PRIMARY_FEED, PRIMARY_FEED_WITH_ROWS};
 use super::introduction::{self, INTRODUCTION, Introduction};
 use super::joining::{JOIN, JoinRequest};
@@ -148,6 +149,13 @@ impl Datacenters {
             _ if path == ISSUED.name => ISSUED.answer(&body, |accessors| self.answer_issued(caller, accessors)).await,
             _ if path == CUT.name => CUT.answer(&body, |cut| self.answer_cut(caller, cut)).await,
             _ if path == HANDOVER.name => HANDOVER.answer(&body, |begins| self.hand_over(caller, begins)).await,
+            _ if path == SURVEY.name => SURVEY.answer(&body, |tokens| self.answer_survey(caller, tokens)).await,
+            _ if path == RELEASE.name => RELEASE.answer(&body, |release| self.release(caller, release)).await,
+            _ if path == STRAGGLERS.name => {
+                STRAGGLERS.answer(&body, |asked| self.answer_stragglers(caller, asked)).await
+            }
+            _ if path == WAITS.name => WAITS.answer(&body, |()| self.answer_waits(caller)).await,
+            _ if path == PART.name => PART.answer(&body, |()| self.part(caller)).await,
             _ if path == QUERY.name => QUERY.answer(&body, async |query| self.answer_query(&query, &token)).await,
             _ if path == DNS.name => {
                 let names = names.with_access(self.0.parts.acl.for_dns(token));
@@ -230,6 +238,11 @@ mod tests {
         DELIVER.assert_wire_format();
         ISSUED.assert_wire_format();
         HANDOVER.assert_wire_format();
+        SURVEY.assert_wire_format();
+        RELEASE.assert_wire_format();
+        STRAGGLERS.assert_wire_format();
+        WAITS.assert_wire_format();
+        PART.assert_wire_format();
         QUERY.assert_wire_format();
         DNS.assert_wire_format();
         MACHINE_DNS.assert_wire_format();

@@ -52,6 +52,9 @@ pub(super) struct Introduction {
     /// The number of deleted objects that have come back there.
     #[serde(skip_serializing_if = "weft_model::is_default")]
     pub(super) revived: usize,
+    /// [`State::is_parting`](weft_state::State::is_parting).
+    #[serde(skip_serializing_if = "weft_model::is_default")]
+    pub(super) is_parting: bool,
 }
 
 impl Introduction {

@@ -145,9 +145,14 @@ impl Datacenters {
             }
 
             let state = registry.store.current();
+            let is_obsolete = state
+                .detachment()
+                .is_some_and(|left| left.used_token == self.configured_token() || registry.config.token.is_none());
             let joined = match follow_configuration(&state, registry.name(), Some(primary)) {
                 Some(op) => registry.propose(op).await,
-                None if is_independent(&state) => Err(refusal(primary, StateView::new(&state).own_data())),
+                None if is_independent(&state) && !is_obsolete => {
+                    Err(refusal(primary, StateView::new(&state).own_data()))
+                }
                 None => Ok(()),
             };
             self.report("primary_datacenter", joined);
@@ -155,7 +160,7 @@ impl Datacenters {
             // The token is presented until the primary is known, unless this datacenter follows another primary.
             let is_wanted = is_independent(&state) || state.place().is_some_and(|place| place.primary == *primary);
             if let Some(token) = &registry.config.token {
-                let is_needed = is_wanted && !registry.others().contains_key(primary);
+                let is_needed = is_wanted && !is_obsolete && !registry.others().contains_key(primary);
                 let presented = if is_needed { present(registry, token).await } else { Ok(()) };
                 self.report("primary_token_file", presented);
             }

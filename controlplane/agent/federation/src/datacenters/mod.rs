@@ -9,6 +9,7 @@
 mod answer;
 mod canary;
 mod certificates;
+mod detach;
 mod feeds;
 mod introduction;
 mod joining;
@@ -33,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 use weft_access::Acl;
 use weft_ca::seal::Keyring;
+use weft_host::detach::Straggler;
 use weft_host::{Change, Enforcement};
 use weft_mesh::Mesh;
 use weft_model::ca::CaConfig;
@@ -69,6 +71,16 @@ pub trait LocalRollouts: Send + Sync {
 
     /// Like [`Self::of_change`], and also waits for deregistered proxies that still run.
     fn of_policy(&self, change: Change, max_wait: Duration) -> BoxFuture<'_, Enforcement>;
+
+    /// The proxies that lack the last change of the CA, or have a leaf of one of these roots.
+    fn stragglers<'a>(
+        &'a self,
+        roots: &'a BTreeSet<String>,
+        stage_began: weft_model::Timestamp,
+    ) -> BoxFuture<'a, Vec<Straggler>>;
+
+    /// The tokens with which the proxies have last connected.
+    fn holders(&self) -> BoxFuture<'_, BTreeSet<weft_model::revocation::Holder>>;
 
     /// Whether a proxy or program of a service that is exported to a peer may accept revoked certificates.
     fn ignores_revocations<'a>(&'a self, peer: &'a str) -> BoxFuture<'a, bool>;
@@ -145,7 +157,8 @@ impl Datacenters {
             self.keep_joining(),
             self.keep_feeds(),
             self.keep_certificates(),
-            self.keep_delivering()
+            self.keep_delivering(),
+            self.keep_detaching()
         );
     }
 

@@ -10,6 +10,7 @@ use http::{Request, Response};
 use weft_host;
 use weft_host::RolloutReader;
 use weft_host::canary::StepQuestion;
+use weft_host::detach::{DetachOptions, DetachPlan};
 use weft_host::{Change, ClusterError, DatacenterError, DatacenterLink, VisibleEnforcement};
 use weft_model::datacenter::{Federation, FederationOp, JoinGrant};
 use weft_model::prepared_query::ServiceQuery;
@@ -126,6 +127,18 @@ impl weft_host::Datacenters for Datacenters {
     fn promote(&self, is_forced: bool) -> BoxFuture<'_, Result<(), ClusterError>> {
         self.promote_this(is_forced).boxed()
     }
+
+    fn plan_detachment(&self, options: DetachOptions) -> BoxFuture<'_, Result<DetachPlan, ClusterError>> {
+        async move { self.plan_leaving(&options).await }.boxed()
+    }
+
+    fn detach(&self, options: DetachOptions) -> BoxFuture<'_, Result<(), ClusterError>> {
+        self.leave(options).boxed()
+    }
+
+    fn detachment_waits(&self) -> BoxFuture<'_, Vec<String>> {
+        self.waits_of_both_sides().boxed()
+    }
 }
 
 impl Datacenters {
@@ -154,6 +167,7 @@ impl Datacenters {
         }
 
         if state.place().is_none()
+            && state.detachment().is_none()
             && let Some(primary) = registry.configured_primary()
         {
             return Err(format!("the configuration names {primary} as the primary: create the token there"));
@@ -194,6 +208,7 @@ impl Datacenters {
         if state.place().is_some_and(|place| place.primary == *primary) {
             return Ok(None);
         }
+        state.check_no_detachment().map_err(|error| ClusterError::Refused(error.to_string()))?;
         if let Some(place) = state.place()
             && !is_independent(state)
         {

@@ -69,6 +69,7 @@ impl Registry {
         }
         let primary = match (place, self.configured_primary()) {
             (Some(place), _) => place.primary.clone(),
+            (None, _) if state.detachment().is_some() => Datacenter::default(),
             // The first leader is about to make this datacenter a secondary.
             (None, Some(_)) if view.ca().is_none() => return Err(NOT_READY.to_owned()),
             (None, Some(_)) => Datacenter::default(),
@@ -101,6 +102,7 @@ impl Registry {
             primary_index: state.primary_index(),
             at: weft_host::now(),
             revived: state.revived().len(),
+            is_parting: state.is_parting(),
         })
     }
 
@@ -137,17 +139,21 @@ impl Registry {
     /// The two datacenters do not fit together, or no leader has answered. The text says what to do.
     pub(super) async fn record(&self, other: &Introduction, adds: bool) -> Result<(), String> {
         let state = self.store.current();
-        let described = &other.datacenter.at_level(state.level());
+        let described = &state.as_registered(&other.datacenter.at_level(state.level()));
         let others = StateView::new(&state).datacenters();
         let former = others.get(&described.name);
 
         // A primary accepts a new secondary if it has no ACLs, is the configured primary, or has issued its join token.
         let is_open = !self.has_acls && (self.config.primary.is_none() || state.place().is_some());
-        let may_lead =
-            is_open || self.config.primary.as_ref() == Some(self.name()) || state.token_used_by(described).is_some();
+        let may_lead = is_open
+            || self.config.primary.as_ref() == Some(self.name())
+            || state.token_used_by(described).is_some()
+            || state.has_released(&described.name);
         let next = introduction::judge(&self.own()?, state.place(), former, other, may_lead)?;
 
-        let is_news = former.map_or(adds, |former| described.replaces(former));
+        // Datacenters that separate forget each other one after the other, and must not meet again in between.
+        let has_parted = (state.is_parting() || other.is_parting) && state.has_forgotten(&described.cluster);
+        let is_news = former.map_or(adds && !has_parted, |former| described.replaces(former));
         if is_news {
             let op = if adds { FederationOp::Add } else { FederationOp::Update };
             self.propose(op(described.clone())).await?;
@@ -194,8 +200,13 @@ pub(super) fn is_unjoined(state: &State) -> bool {
 }
 
 /// The write that gives a datacenter the primary of its configuration; `None` if none is needed, or if the datacenter would
-/// lose data. Once a secondary has copied its primary, only a promotion changes the primary.
+/// lose data. Once a secondary has copied its primary, only a promotion changes the primary. A datacenter that has left
+/// a federation joins another one only by a command.
 pub fn follow_configuration(state: &State, own: &Datacenter, configured: Option<&Datacenter>) -> Option<FederationOp> {
+    if state.detachment().is_some() {
+        return None;
+    }
+
     let view = StateView::new(state);
     let primary = configured.unwrap_or(own);
     let is_new = view.ca().is_none() && view.primary_roots().is_none();

@@ -11,11 +11,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use weft_base::clock_jumps::ClockJumps;
-use weft_ca::{CaError, config, rotation, succession};
-use weft_host::{AuthorityError, Change, RootDistribution, UnconfirmedReason, now};
+use weft_ca::{CaError, config, retirement, rotation, succession};
+use weft_host::{AuthorityError, Authorship, Change, RootDistribution, UnconfirmedReason, now};
 use weft_model::ca::CaState;
 use weft_model::catalog::Indexed;
 use weft_model::mutant::{self, Mutant};
+use weft_model::retirement::Retirement;
 use weft_model::{NodeName, ServiceId, Timestamp, Topic};
 use weft_raft::Raft;
 
@@ -81,6 +82,15 @@ impl LocalAuthority {
         let mut warn_at = Instant::now();
         let mut clock = ClockJumps::subscribe();
         loop {
+            let needs_root = current_ca(&self.store).is_ok_and(|ca| needs_successor(&ca.value));
+            if needs_root
+                && raft.leads()
+                && let Err(error) = self.stage_generated(Authorship::default()).await
+            {
+                tracing::warn!(%error, "cannot replace the CA root under which a detached datacenter can sign");
+                clock.sleep(ATTEMPT).await;
+            }
+
             let seen =
                 |ca: Indexed<CaState>| Some(self.first_seen.of(&rotation::staged(&ca.value)?.id, ca.modify_index));
             // Followers note the time too, so that a change of the leader does not extend the wait for absent proxies.
@@ -90,7 +100,7 @@ impl LocalAuthority {
                 warn_at = Instant::now() + WARN_EVERY;
             }
             tokio::select! {
-            () = clock.sleep(if is_staged { PAUSE } else { WARN_EVERY }) => {}
+            () = clock.sleep(if is_staged || needs_root { PAUSE } else { WARN_EVERY }) => {}
             _ = changes.changed() => {}
             }
         }
@@ -101,6 +111,7 @@ impl LocalAuthority {
         let Ok(ca) = current_ca(&self.store).map(|ca| ca.value) else { return false };
         match attempt {
             Err(error) => tracing::warn!(%error, "cannot activate the new CA root"),
+            Ok(_) if retirement::delays_activation(&ca, now()) => return false,
             Ok(Some(distribution)) if rotation::staged(&ca).is_some() => tracing::warn!(
                 proxies = ?names(&distribution),
                 clusters = ?distribution.clusters,
@@ -129,8 +140,9 @@ impl LocalAuthority {
         let change = Change { index: ca.modify_index, since: self.first_seen.of(&root.id, ca.modify_index).index };
         let other_clusters = async {
             match &self.datacenters {
-                Some(datacenters) => datacenters.distribute_root(&root.id).await,
-                None => Vec::new(),
+                // Peers cannot follow a change of the trust domain.
+                Some(datacenters) if ca.value.domain_change().is_none() => datacenters.distribute_root(&root.id).await,
+                Some(_) | None => Vec::new(),
             }
         };
         let (proxies, mut clusters) = tokio::join!(self.rollouts.of_change(change, max_wait), other_clusters);
@@ -166,10 +178,24 @@ impl LocalAuthority {
         Ok(Some(distribution))
     }
 
-    /// Activates the staged root without proof. Returns who trusted it.
+    /// Activates the staged root without proof, and lets a retirement of roots continue without it. Returns who trusted
+    /// the root.
     pub(super) async fn force_activation(&self) -> Result<Option<RootDistribution>, AuthorityError> {
-        let missing = || AuthorityError::Invalid("No root is staged, so there is no rotation to force".to_owned());
-        let distribution = self.distribution(Duration::ZERO).await?.ok_or_else(missing)?;
+        let force_retirement = |ca: &CaState| {
+            let Some(retirement) = ca.retiring() else { return Ok(None) };
+            Ok(Some(CaState {
+                retirement: Some(Retirement { is_forced: true, since: now(), ..retirement.clone() }),
+                ..ca.clone()
+            }))
+        };
+        let is_retiring = self.change(force_retirement).await?.is_some();
+
+        let Some(distribution) = self.distribution(Duration::ZERO).await? else {
+            if is_retiring {
+                return Ok(None);
+            }
+            return Err(AuthorityError::Invalid("No root is staged, so there is no rotation to force".to_owned()));
+        };
         self.activate(&distribution, Verdict::Unproven("an operator has forced it")).await?;
         Ok(Some(distribution))
     }
@@ -207,17 +233,24 @@ impl LocalAuthority {
     }
 }
 
+/// Whether the servers stage a root for a retirement. An operator's root is replaced by the operator.
+fn needs_successor(ca: &CaState) -> bool {
+    retirement::lacks_successor(ca) && (rotation::replaces_itself(ca) || ca.config.is_vault())
+}
+
 /// Decides about the staged root. `is_overdue`: the configured limit of the wait has passed.
 fn judge(ca: &CaState, distribution: &RootDistribution, now: Timestamp, is_overdue: bool) -> Result<Verdict, CaError> {
     let unconfirmed = &distribution.proxies.open;
     let active = ca.active_root().ok_or(CaError::NoActiveRoot)?;
     let only_absent_proxies = !unconfirmed.iter().any(|proxy| is_connected(proxy.standing))
         && distribution.clusters.iter().all(|cluster| cluster.connected);
-    // No operator has asked for the root that follows a promotion, so no setting lets it stop calls.
-    let would_stop_calls =
-        succession::lacks_root_key(ca) && !rotation::staged(ca).is_some_and(succession::is_cross_signed);
+    // No operator has asked for the root that follows a promotion or a detachment, so no setting lets it stop calls.
+    let would_stop_calls = (succession::lacks_root_key(ca) || ca.domain_change().is_some())
+        && !rotation::staged(ca).is_some_and(succession::is_cross_signed);
 
-    Ok(if unconfirmed.is_empty() && distribution.clusters.is_empty() {
+    Ok(if retirement::delays_activation(ca, now) {
+        Verdict::Wait
+    } else if unconfirmed.is_empty() && distribution.clusters.is_empty() {
         Verdict::Proven
     } else if now >= distribution.absent_count_until && only_absent_proxies {
         Verdict::Unproven(ABSENT_TOO_LONG)

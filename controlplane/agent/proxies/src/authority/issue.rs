@@ -20,7 +20,7 @@ use super::{current_ca, unavailable};
 
 /// The SPIFFE ID of a service in this datacenter. An error if the service name is not valid in a SPIFFE ID.
 pub(super) fn identity(ca: &CaState, datacenter: &Datacenter, service: &ServiceName) -> Result<SpiffeId, CaError> {
-    Ok(SpiffeId::service(ca.trust_domain.parse()?, datacenter.to_string(), service.to_string())?)
+    Ok(SpiffeId::service(ca.leaf_domain().parse()?, datacenter.to_string(), service.to_string())?)
 }
 
 /// The holder of a leaf's private key.
@@ -113,5 +113,11 @@ fn sign(
         ttl: settings.leaf_cert_ttl.0,
         holder: accessor.map(weft_state::holders::holder_of),
     };
-    Ok(signer.sign(&request, params)?.with_key(service.clone(), key))
+    let leaf = signer.sign(&request, params)?.with_key(service.clone(), key);
+
+    // A CSR gets its identity before it waits for the rate limit, and the trust domain may have changed since.
+    if weft_names::spiffe::trust_domain_of(&leaf.service_uri) != Some(ca.leaf_domain()) {
+        return Err(CaError::Internal("the trust domain has just changed: try again".to_owned()));
+    }
+    Ok(leaf)
 }

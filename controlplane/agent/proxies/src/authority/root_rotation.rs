@@ -160,6 +160,8 @@ pub(super) fn refused(error: &CaError) -> AuthorityError {
         | CaError::Config(_)
         | CaError::Material { .. }
         | CaError::RootInSecondary
+        | CaError::TrustDomainChanges
+        | CaError::RetiringKey
         | CaError::Chain(_)
         | CaError::Csr(_)
         | CaError::Spiffe(_)

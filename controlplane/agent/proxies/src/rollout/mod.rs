@@ -11,6 +11,7 @@
 pub(crate) mod acknowledgements;
 pub(crate) mod concerned;
 pub(crate) mod deregistered;
+mod stragglers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::{AllServers, Answers};
-use weft_host::{Change, Enforcement, UnconfirmedProxy, UnconfirmedReason};
+use weft_host::{Change, Enforcement, StreamsQuery, UnconfirmedProxy, UnconfirmedReason};
 use weft_mesh::{Mesh, ProxyId};
 use weft_model::ServiceName;
 use weft_model::mutant::{self, Mutant};
@@ -73,7 +74,8 @@ impl Rollouts {
             names.filter(|service| view.consumers_of(service).iter().any(|name| name == peer)).collect()
         };
 
-        let streams = crate::streams::ledger::ask_all(&self.all, Some(exported.clone())).await;
+        let query = StreamsQuery { services: Some(exported.clone()), ..StreamsQuery::default() };
+        let streams = crate::streams::ledger::ask_all(&self.all, &query).await;
         let mut rejects_revoked = BTreeMap::new();
         for stream in &streams {
             *rejects_revoked.entry((&stream.node, &stream.id)).or_insert(true) &=

@@ -147,7 +147,7 @@ impl LedgerView {
 }
 
 /// The streams of all servers that answer.
-pub(crate) async fn ask_all(all: &AllServers, services: Option<BTreeSet<ServiceName>>) -> Vec<ProxyStream> {
-    let answers = all.ask(PROXY_STREAMS, &StreamsQuery { services, ..StreamsQuery::default() }, STREAMS_WAIT).await;
+pub(crate) async fn ask_all(all: &AllServers, query: &StreamsQuery) -> Vec<ProxyStream> {
+    let answers = all.ask(PROXY_STREAMS, query, STREAMS_WAIT).await;
     answers.by_server.into_iter().flat_map(|(_, streams)| streams).collect()
 }

@@ -210,8 +210,10 @@ impl<'a> Reader<'a> {
     fn caller(&self, common: &AccessLogCommon) -> Option<Caller> {
         let id: SpiffeId = spiffe_id(common)?.parse().ok()?;
         let Identity::Service { service, .. } = id.identity() else { return None };
-        let trust_domain = id.trust_domain().to_string();
-        let peer = if self.mesh.trust(self.view).value.as_ref()?.domain == trust_domain {
+        let own = self.view.trust_domains()?;
+        let mut trust_domain = id.trust_domain().to_string();
+        let peer = if own.contains(&trust_domain) {
+            own.current.clone_into(&mut trust_domain);
             None
         } else {
             Some(self.view.peers().into_iter().find(|(_, peer)| peer.trust_domain == trust_domain)?.0)

@@ -1,5 +1,6 @@
 //! `weft datacenter`.
 
+mod detach;
 mod forget;
 mod import;
 mod join;
@@ -25,6 +26,7 @@ pub(crate) enum Datacenter {
     Token(token::Token),
     Join(join::Join),
     Promote(promote::Promote),
+    Detach(detach::Detach),
     Forget(forget::Forget),
     SetAside(set_aside::SetAside),
 }
@@ -36,6 +38,7 @@ impl Datacenter {
             Self::Token(token) => token.run(env).await,
             Self::Join(join) => join.run(env).await,
             Self::Promote(promote) => promote.run(env).await,
+            Self::Detach(detach) => detach.run(env).await,
             Self::Forget(forget) => forget.run(env).await,
             Self::SetAside(set_aside) => set_aside.run(env).await,
         }

@@ -58,3 +58,32 @@ impl fmt::Display for TrustDomain {
         f.write_str(&self.0)
     }
 }
+
+/// The trust domains in which the services of one mesh have their identities.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Domains<'a> {
+    /// The trust domain in the names of clusters and servers.
+    pub current: &'a str,
+    /// The next or the previous trust domain of a mesh that is changing it.
+    pub alias: Option<&'a str>,
+}
+
+impl<'a> Domains<'a> {
+    /// The order does not depend on which is current, because Envoy closes the connections of a changed filter chain.
+    pub fn iter(self) -> impl Iterator<Item = &'a str> {
+        let mut sorted = [Some(self.current), self.alias];
+        sorted.sort_unstable();
+        sorted.into_iter().flatten()
+    }
+
+    #[must_use]
+    pub fn contains(self, domain: &str) -> bool {
+        self.iter().any(|own| own == domain)
+    }
+}
+
+impl<'a> From<&'a str> for Domains<'a> {
+    fn from(current: &'a str) -> Self {
+        Self { current, alias: None }
+    }
+}

@@ -8,6 +8,7 @@ use weft_model::ca::CaState;
 use weft_model::ca::Revocation;
 use weft_model::catalog::Indexed;
 use weft_model::config_entry::ServiceDefaults;
+use weft_model::feature::DETACHMENT;
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
 use weft_model::names::WILDCARD;
 use weft_model::revocation::bounded;
@@ -36,6 +37,7 @@ impl Txn {
         if let Some(former) = former
             && former.value.trust_domain != ca.trust_domain
             && !is_joining
+            && former.value.leaf_domain() != ca.trust_domain
         {
             return Err(ApplyError::Refused(format!(
                 "the trust domain cannot be changed from {} to {}",
@@ -50,6 +52,13 @@ impl Txn {
         let mut ca = ca.clone();
         if let Some(former) = former {
             ca.revoked.extend(lasting(&former.value, self.at));
+        }
+        // A datacenter that returns to a federation trusts its roots again, even those that it distrusted when it left.
+        if is_joining
+            && former.is_some_and(|former| former.value.trust_domain != ca.trust_domain)
+            && self.state.level >= DETACHMENT
+        {
+            ca.revoked.retain(|id, _| ca.roots.iter().all(|root| root.id != *id));
         }
         self.state.ca = Some(Indexed::written(ca, former, self.index));
         self.touch(Topic::Ca);

@@ -34,6 +34,7 @@ impl Txn {
             FederationOp::CaughtUp(feed) => self.stop_awaiting(feed),
             FederationOp::CancelRebuild => self.cancel_rebuild()?,
             FederationOp::KeepRevived => self.state.recovery.revived.clear(),
+            FederationOp::Detach(op) => self.detach(op)?,
         }
         Ok(Reply::Done)
     }
@@ -96,6 +97,7 @@ impl Txn {
 
     /// Stores a datacenter, unless the state has this or a newer description of the same cluster.
     pub(super) fn put_datacenter(&mut self, other: &OtherDatacenter) {
+        let other = &self.state.as_registered(other);
         let known = &mut self.state.federation.datacenters;
         if known.get(&other.name).is_some_and(|former| other.succeeds(former)) {
             // The cursor is an index in the log of the lost cluster.
@@ -115,6 +117,10 @@ impl Txn {
             self.stop_awaiting(&Feed::Primary(name.clone()));
             self.retain_grants(|grant| grant.used_by.is_none() || grant.datacenter != *name);
             self.remove_imported(&Origin::Datacenter(name.clone()));
+            self.state.federation.released.remove(name);
+            if let Some(detachment) = &mut self.state.federation.detachment {
+                detachment.former_primary.take_if(|primary| primary == name);
+            }
             self.touch(Topic::Datacenters);
         }
     }
@@ -146,7 +152,14 @@ impl Txn {
             return Err(ApplyError::Stale);
         }
 
+        if expected.is_none() || federation.successor.is_some() {
+            self.state.check_no_detachment().map_err(ApplyError::refused)?;
+        }
+
         let tables = &mut self.state.federation;
+        if expected.is_none() && federation.is_secondary() {
+            tables.detachment = None;
+        }
         if let Some(former) = expected.filter(|former| former.primary != federation.primary) {
             tables.cursors.remove(&Feed::Primary(former.primary.clone()));
             tables.primary_roots = None;
@@ -182,7 +195,7 @@ impl Txn {
         Ok(())
     }
 
-    fn retain_grants(&mut self, keeps: impl Fn(&JoinGrant) -> bool) {
+    pub(super) fn retain_grants(&mut self, keeps: impl Fn(&JoinGrant) -> bool) {
         let tokens = &mut self.state.federation.join_tokens;
         *tokens = tokens.clone().into_iter().filter(|(_, grant)| keeps(grant)).collect();
     }

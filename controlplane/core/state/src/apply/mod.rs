@@ -13,6 +13,7 @@ mod coordinate;
 mod cut;
 mod datacenter;
 mod default_policy;
+mod detach;
 mod event;
 mod intention;
 mod jwt_keys;

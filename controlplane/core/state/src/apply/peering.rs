@@ -239,6 +239,9 @@ impl State {
     /// # Errors
     /// The trust domain is taken.
     pub fn check_trust_domain_of(&self, name: &str, trust_domain: &str) -> Result<(), PeeringError> {
+        if self.ca.as_ref().is_some_and(|ca| ca.value.domain_change().is_some()) {
+            return Err(PeeringError::TrustDomainChanges);
+        }
         if self.ca.as_ref().is_some_and(|ca| ca.value.trust_domain == trust_domain) {
             return Err(PeeringError::OwnTrustDomain(trust_domain.to_owned()));
         }

@@ -27,9 +27,15 @@ impl State {
     /// `connect.cluster_id`.
     pub(super) fn is_source_of(&self, snapshot: &Self) -> bool {
         let Some((own, theirs)) = self.ca.as_ref().zip(snapshot.ca.as_ref()) else { return false };
+        if self.has_left_domain_of(snapshot) {
+            return true;
+        }
         let shares_root = own.value.roots.iter().any(|root| has_root(&theirs.value, root));
         own.value.trust_domain == theirs.value.trust_domain
-            && (shares_root || self.has_relations() || StateView::new(self).own_data().has_issued_certificates)
+            && (shares_root
+                || self.has_relations()
+                || self.detachment().is_some()
+                || StateView::new(self).own_data().has_issued_certificates)
     }
 
     /// Whether other clusters trust the CA of this one.
@@ -85,10 +91,11 @@ impl State {
 
     /// Keeps trusting the roots that have signed certificates since this snapshot was taken.
     pub(super) fn keep_roots(&mut self, former: &Self, now: Timestamp) {
+        let is_outdated = former.detachment().is_some();
         let Some((restored, present)) = self.ca.as_mut().zip(former.ca.as_ref()) else { return };
 
-        // Other clusters may not trust the snapshot's root any more.
-        if former.has_relations() {
+        // Other clusters may not trust the snapshot's root any more, and a detached datacenter may have its key.
+        if former.has_relations() || is_outdated || present.value.retiring().is_some() {
             restored.value = Arc::clone(&present.value);
             return;
         }

@@ -56,6 +56,7 @@ impl Txn {
         if self.state.place().is_none()
             || self.state.is_secondary()
             || !has_secondaries
+            || self.state.has_left_domain_of(restored)
             || domain(restored) == domain(&self.state)
         {
             return Ok(());
@@ -77,6 +78,7 @@ impl Txn {
         // Below the feature level `RECOVERY`, all three are false.
         let supports_recovery = former.level >= RECOVERY;
         let is_own = supports_recovery && former.is_source_of(&restored);
+        let is_before_detachment = former.has_left_domain_of(&restored);
         let is_foreign = supports_recovery && !is_own;
         let takes_place =
             is_foreign && former.takes_place_of(&restored) && !mutant::active(Mutant::RebuildDropsRelations);
@@ -125,6 +127,10 @@ impl Txn {
         self.keep_revoked_holders(&former);
 
         // The remaining steps are ordinary writes to the restored state.
+        self.drop_released_tokens(&former);
+        if is_before_detachment {
+            self.keep_global_tokens(&former);
+        }
         if is_own {
             self.keep_machines(&former);
         } else {

@@ -5,6 +5,7 @@ mod common;
 
 mod csr;
 mod handshake;
+mod retirement;
 mod root;
 mod rotation;
 mod vault;

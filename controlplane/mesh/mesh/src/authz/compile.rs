@@ -52,6 +52,8 @@ pub(super) fn compile_for(
         grants: Vec::new(),
         denials: Vec::new(),
         trust_domain: trust_domain.to_owned(),
+        domain_alias: None,
+        refused_domain: None,
         peer_domains: Vec::new(),
         any_caller: any.clone(),
         admitted: Vec::new(),

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 use weft_model::intention::Action;
+use weft_names::{Domains, spiffe};
 
 use super::expr::Expr;
 use super::{Authorization, Principal};
@@ -11,7 +12,11 @@ use crate::text::matches_whole;
 /// Whether compiled intentions allow or deny a request from the caller with this SPIFFE ID.
 #[must_use]
 pub fn evaluate(authorization: &Authorization, source: &str, request: Option<&Request>) -> Action {
-    let is_caller = |principal: &Principal| principal_matches(principal, &authorization.trust_domain, source);
+    if authorization.refused_domain.as_deref().is_some_and(|domain| spiffe::trust_domain_of(source) == Some(domain)) {
+        return Action::Deny;
+    }
+
+    let is_caller = |principal: &Principal| principal_matches(principal, authorization.own_domains(), source);
     let meets = |expr: &Expr| request.map_or(*expr == Expr::Always(true), |request| holds(expr, request));
     if authorization.grants.iter().any(|grant| is_caller(&grant.principal) && meets(&grant.condition)) {
         return Action::Allow;
@@ -35,13 +40,13 @@ pub fn evaluate(authorization: &Authorization, source: &str, request: Option<&Re
 #[must_use]
 pub fn evaluate_denials<'a>(authorization: &'a Authorization, source: &str, request: &Request) -> Option<&'a str> {
     let matching = authorization.denials.iter().filter(|denial| {
-        principal_matches(&denial.principal, &authorization.trust_domain, source) && holds(&denial.condition, request)
+        principal_matches(&denial.principal, authorization.own_domains(), source) && holds(&denial.condition, request)
     });
     matching.map(|denial| denial.name.as_str()).min()
 }
 
-fn principal_matches(principal: &Principal, trust_domain: &str, source: &str) -> bool {
-    let (pattern, but) = principal.patterns(trust_domain);
+fn principal_matches(principal: &Principal, domains: Domains<'_>, source: &str) -> bool {
+    let (pattern, but) = principal.patterns(domains);
     let matches = |pattern: &String| matches_whole(pattern, source.as_bytes());
     matches(&pattern) && !but.iter().any(matches)
 }

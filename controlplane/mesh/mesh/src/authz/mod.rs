@@ -33,7 +33,7 @@ use std::fmt;
 use weft_model::ServiceName;
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings, Protocol};
 use weft_model::intention::{Action, DefaultPolicy, Intention, Rule};
-use weft_names::patterns;
+use weft_names::{Domains, patterns};
 use weft_state::StateView;
 
 use crate::call::{Basis, Ports};
@@ -100,6 +100,10 @@ pub struct Authorization {
     pub denials: Vec<Denial>,
     /// The trust domain of this mesh.
     pub trust_domain: String,
+    /// See [`Domains::alias`].
+    pub domain_alias: Option<String>,
+    /// A trust domain whose callers match no rule, but may still have open connections. Their requests are denied.
+    pub refused_domain: Option<String>,
     /// The trust domains of the cluster peers to which the service is exported.
     pub peer_domains: Vec<String>,
     /// The wildcard for the callers that pass the TLS handshake of an HTTP service.
@@ -149,7 +153,15 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
 
     let any = &view.any_caller();
     let importers = trust::importers(view, destination, trust_domain);
-    let mut compiled = peers::compile_all(&enforced, terms, any, trust_domain, &importers);
+    let compile = |intentions: &[Intention], terms| Authorization {
+        domain_alias: view.trust_domains().and_then(|domains| domains.alias).map(str::to_owned),
+        ..peers::compile_all(intentions, terms, any, trust_domain, &importers)
+    };
+    let mut compiled = compile(&enforced, terms);
+    if terms.protocol.is_http() && compiled.listed == Action::Deny {
+        let is_unknown = |domain: &String| !compiled.peer_domains.contains(domain);
+        compiled.refused_domain = view.refused_domain().map(str::to_owned).filter(is_unknown);
+    }
     compiled.revoked = Revoked::admitted_by(view, &compiled, &importers);
     compiled.refuse_underscores |= has_own_headers(view, destination, &enforced);
 
@@ -163,7 +175,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     if intentions.iter().any(Intention::has_audit) {
         if terms.protocol.is_http() {
             let unaudited: Vec<_> = intentions.iter().cloned().map(Intention::without_audit).collect();
-            compiled.audit = Some(Box::new(peers::compile_all(&unaudited, terms, any, trust_domain, &importers)));
+            compiled.audit = Some(Box::new(compile(&unaudited, terms)));
         } else {
             let reason = "Audit counts no calls: it needs an HTTP protocol";
             compiled.notices.push(Notice::new(format!("intentions of {destination}"), reason));
@@ -177,7 +189,7 @@ pub fn authz(view: &StateView<'_>, destination: &ServiceName, terms: Terms, trus
     {
         let terms = Terms { default: trial.value.default_policy.unwrap_or(terms.default), ..terms };
         let tried = if tried.keeps_intentions { enforced } else { [grants, tried.intentions.clone()].concat().into() };
-        compiled.audit = Some(Box::new(peers::compile_all(&tried, terms, any, trust_domain, &importers)));
+        compiled.audit = Some(Box::new(compile(&tried, terms)));
         compiled.trial = Some(trial.create_index);
     }
     compiled
@@ -330,32 +342,38 @@ impl Principal {
     /// A regular expression for the SPIFFE IDs of a set of callers, and expressions for the IDs that are excluded from
     /// it.
     #[must_use]
-    pub fn patterns(&self, trust_domain: &str) -> (String, Vec<String>) {
+    pub fn patterns(&self, domains: Domains<'_>) -> (String, Vec<String>) {
         match self {
-            Self::Service(name) => (patterns::service(name.as_str(), trust_domain), Vec::new()),
+            Self::Service(name) => (patterns::service(name.as_str(), domains), Vec::new()),
             Self::AnyBut(wildcard, others) => {
-                let others = others.iter().map(|name| patterns::service(name.as_str(), trust_domain));
-                (patterns::service(wildcard.as_str(), trust_domain), others.collect())
+                let others = others.iter().map(|name| patterns::service(name.as_str(), domains));
+                (patterns::service(wildcard.as_str(), domains), others.collect())
             }
-            Self::OfPeer(domain, callers) => callers.patterns(domain),
+            Self::OfPeer(domain, callers) => callers.patterns(domain.as_str().into()),
         }
     }
 
     /// A single regular expression for the SPIFFE IDs of a set of callers, for matchers that cannot exclude IDs.
     #[must_use]
-    pub fn single_pattern(&self, trust_domain: &str) -> String {
+    pub fn single_pattern(&self, domains: Domains<'_>) -> String {
         match self {
-            Self::Service(name) => patterns::service(name.as_str(), trust_domain),
-            Self::AnyBut(wildcard, others) => patterns::services_but(wildcard.as_str(), others, trust_domain),
-            Self::OfPeer(domain, callers) => callers.single_pattern(domain),
+            Self::Service(name) => patterns::service(name.as_str(), domains),
+            Self::AnyBut(wildcard, others) => patterns::services_but(wildcard.as_str(), others, domains),
+            Self::OfPeer(domain, callers) => callers.single_pattern(domain.as_str().into()),
         }
     }
 }
 
 impl Authorization {
+    /// The trust domains of this mesh's services.
+    #[must_use]
+    pub fn own_domains(&self) -> Domains<'_> {
+        Domains { current: &self.trust_domain, alias: self.domain_alias.as_deref() }
+    }
+
     /// The trust domains of all callers, this mesh's first.
     pub fn trust_domains(&self) -> impl Iterator<Item = &str> {
-        std::iter::once(&self.trust_domain).chain(&self.peer_domains).map(String::as_str)
+        self.own_domains().iter().chain(self.peer_domains.iter().map(String::as_str))
     }
 
     /// Regular expressions for the SPIFFE IDs that may connect to a service. With HTTP, every service of the mesh may
@@ -369,7 +387,7 @@ impl Authorization {
             // Envoy accepts every caller if the list of patterns is empty, so return a pattern that matches none.
             return vec![patterns::nothing()];
         }
-        self.admitted.iter().map(|principal| principal.single_pattern(&self.trust_domain)).collect()
+        self.admitted.iter().map(|principal| principal.single_pattern(self.own_domains())).collect()
     }
 }
 

@@ -48,7 +48,8 @@ pub(super) fn separate(
     // The name of the chain changes with each revocation, which closes its connections. A new default policy in the
     // state is recorded as one, but a new one in the server's configuration is not.
     let configured = if view.default_policy().is_none() { authorization.listed.as_str() } else { "" };
-    chain.name = format!("{key}@{}-{}", revoked.max(inbound.cut), digest(&format!("{configured} {}", trust.domain)));
+    let domain = view.draining_domain().unwrap_or(&trust.domain);
+    chain.name = format!("{key}@{}-{}", revoked.max(inbound.cut), digest(&format!("{configured} {domain}")));
 
     // A new chain waits for a secret of its own. With the former one, it could admit the denied caller, and keep the connection.
     let secret_name = format!("callers:{}", chain.name);

@@ -12,7 +12,7 @@ use weft_mesh::plan::{
 use weft_mesh::routing::{Balance, SlowStart};
 use weft_mesh::settings::TlsRules;
 use weft_model::config_entry::Protocol;
-use weft_names::spiffe;
+use weft_names::Domains;
 use weft_proto::envoy::cluster::circuit_breakers::Thresholds;
 use weft_proto::envoy::cluster::circuit_breakers::thresholds;
 use weft_proto::envoy::cluster::cluster::{
@@ -110,11 +110,11 @@ pub(super) fn local(name: &str, app: &LocalApp) -> Cluster {
 }
 
 /// The cluster for a target of an upstream, with endpoints over EDS and mutual TLS.
-pub(super) fn target(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Resource {
+pub(super) fn target(spec: &Spec, rules: &TlsRules, domains: Domains<'_>) -> Resource {
     without_checks_first(Cluster {
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
         eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() }),
-        ..verified(spec, rules, trust_domain)
+        ..verified(spec, rules, domains)
     })
 }
 
@@ -169,9 +169,9 @@ fn health_check(check: &plan::HealthCheck, spec: &Spec) -> HealthCheck {
 
 /// The cluster for a target of an upstream with instances whose address is a host name. Envoy resolves the names
 /// itself, because endpoints over EDS must be IP addresses.
-pub(super) fn target_by_name(spec: &Spec, rules: &TlsRules, trust_domain: &str, endpoints: &Endpoints) -> Resource {
+pub(super) fn target_by_name(spec: &Spec, rules: &TlsRules, domains: Domains<'_>, endpoints: &Endpoints) -> Resource {
     // These host names are no server names.
-    let cluster = verified(&Spec { paths: plan::PathSupport::None, ..spec.clone() }, rules, trust_domain);
+    let cluster = verified(&Spec { paths: plan::PathSupport::None, ..spec.clone() }, rules, domains);
     Resource::of(&Cluster {
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::StrictDns.into())),
         dns_lookup_family: DnsLookupFamily::V4Preferred.into(),
@@ -182,8 +182,8 @@ pub(super) fn target_by_name(spec: &Spec, rules: &TlsRules, trust_domain: &str, 
 
 /// The cluster for connections that a transparent proxy does not balance. The address of an instance leads to its sidecar,
 /// because the kernel redirects connections there, too.
-pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str) -> Resource {
-    let name = names::passthrough(to, trust_domain);
+pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, domains: Domains<'_>) -> Resource {
+    let name = names::passthrough(to, domains.current);
     let mut cluster = Cluster {
         connect_timeout: Some(millis(5000)),
         circuit_breakers: Some(circuit_breakers(&Limits::default(), RetryBudget::default())),
@@ -195,7 +195,7 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
 
     if let Passthrough::Bound(source, unbound) = to {
         cluster.upstream_bind_config = Some(application::bound(*source, &[]));
-        cluster.alt_stat_name = names::passthrough(unbound, trust_domain);
+        cluster.alt_stat_name = names::passthrough(unbound, domains.current);
     }
 
     // Choose the endpoint: the address that the application has called, a fixed one, or none.
@@ -228,11 +228,11 @@ pub(super) fn passthrough(to: &Passthrough, rules: &TlsRules, trust_domain: &str
             return Resource::of(&cluster);
         }
     };
-    let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
+    let identities = tls::identities(target, domains);
     // The called address selects the port.
     let mut service = target.clone();
     service.port.clear();
-    cluster.transport_socket = Some(tls::upstream(rules, protocol, &service.sni(trust_domain), &identity));
+    cluster.transport_socket = Some(tls::upstream(rules, protocol, &service.sni(domains.current), &identities));
     Resource::of(&cluster)
 }
 
@@ -291,12 +291,12 @@ pub(super) fn aggregate_of(clusters: Vec<String>) -> ClusterDiscoveryType {
 
 /// The cluster of a target without its endpoints: load balancing, limits, health checks and, unless the target has no
 /// sidecar, mutual TLS that verifies its identity.
-fn verified(spec: &Spec, rules: &TlsRules, trust_domain: &str) -> Cluster {
-    let name = spec.id.name(trust_domain);
+fn verified(spec: &Spec, rules: &TlsRules, domains: Domains<'_>) -> Cluster {
+    let name = spec.id.name(domains.current);
     let target = &spec.id.target;
 
     // Backends without a sidecar are called without TLS.
-    let transport_socket = if target.is_plain() { None } else { Some(tls::to_target(rules, spec, trust_domain)) };
+    let transport_socket = if target.is_plain() { None } else { Some(tls::to_target(rules, spec, domains)) };
 
     // HTTP/2 clusters have their pings in the protocol options instead.
     let metadata = match spec.protocol {

@@ -28,7 +28,8 @@ pub struct Built {
 /// not on the proxy, so all streams can share it. Without a trusted root certificate it is empty.
 #[must_use]
 pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
-    let Some(domain) = view.trust_domain() else { return Built::default() };
+    let Some(domains) = view.trust_domains() else { return Built::default() };
+    let domain = domains.current;
 
     match part {
         Part::Roots => roots(mesh, view, None, &|_, _| String::new()),
@@ -45,13 +46,13 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         }
 
         Part::RateLimits(limits) => {
-            Built::of([local_ratelimit::settings(local_ratelimit::NAME, limits, &mesh.scope().datacenter, domain)])
+            Built::of([local_ratelimit::settings(local_ratelimit::NAME, limits, &mesh.scope().datacenter, domains)])
         }
         Part::SharedLimit(limit) => Built::of([ratelimit::settings(ratelimit::NAME, limit)]),
         Part::Tokens(tokens) => Built::of([jwt_authn::settings(tokens)]),
         Part::Authorizer(authorizer) => Built::of([ext_authz::settings(authorizer)]),
         Part::LocalAuthorizer(local) => Built::of([cluster::authorizer(local)]),
-        Part::Extension(spec) => Built::of([extension::settings(spec, &mesh.scope().datacenter, domain)]),
+        Part::Extension(spec) => Built::of([extension::settings(spec, &mesh.scope().datacenter, domains)]),
         Part::Collector(collector) => Built::of([cluster::collector(collector)]),
         Part::CustomTracing(json) => Built { notices: Vec::from_iter(spans::check(json)), ..Built::default() },
 
@@ -73,7 +74,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             let settings = mesh.settings(view);
             let requests = if let Passthrough::Requests(requests) = to.unbound() { Some(requests) } else { None };
             let routes = requests.map(|requests| route::to_instance(requests, names::passthrough(to, domain)));
-            Built::of(std::iter::once(cluster::passthrough(to, &settings.value.outgoing, domain)).chain(routes))
+            Built::of(std::iter::once(cluster::passthrough(to, &settings.value.outgoing, domains)).chain(routes))
         }
 
         Part::DeniedRoutes(rule) => Built::of([denied::routes(rule)]),
@@ -81,7 +82,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
         Part::Aggregate(spec) => Built::of([cluster::aggregate(spec, domain)]),
         Part::Cluster(spec) => {
             let settings = mesh.settings(view);
-            Built::of([cluster::target(spec, &settings.value.outgoing, domain)])
+            Built::of([cluster::target(spec, &settings.value.outgoing, domains)])
         }
 
         Part::Gateway(part) => gateway::build(mesh, view, part, domain),
@@ -91,7 +92,7 @@ pub fn build(mesh: &Mesh, view: &StateView<'_>, part: &Part) -> Built {
             Built { notices: endpoints.notices.clone(), ..Built::of(mesh_gateway::hop(hop, &endpoints)) }
         }
 
-        Part::Proxyless(part) => super::proxyless::build(mesh, view, part, domain),
+        Part::Proxyless(part) => super::proxyless::build(mesh, view, part, domains),
         Part::Patched(patched) => property_override::apply(&build(mesh, view, &patched.part), patched),
         Part::Endpoints(cluster) => endpoints(mesh, view, cluster, None, domain),
         Part::Paths(cluster, choice) => endpoints(mesh, view, cluster, Some(*choice), domain),
@@ -156,11 +157,11 @@ fn public_listener(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Buil
 /// Builds the cluster for a target with instances whose address is a host name.
 #[must_use]
 pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built {
-    let Some(domain) = view.trust_domain() else { return Built::default() };
+    let Some(domains) = view.trust_domains() else { return Built::default() };
     let settings = mesh.settings(view);
     let endpoints = mesh.endpoints_through(view, &spec.id.target, spec.id.gateway);
     let seen = endpoints.value.seen_from(spec.id.bridges.as_deref());
-    Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domain, &seen)])
+    Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domains, &seen)])
 }
 
 impl Built {

@@ -66,8 +66,10 @@ pub(super) fn trust_bundle(
         trust.roots_pem += &revoked(peer, &trust.domain);
         trust
     };
+    let alias = view.trust_domains().and_then(|domains| domains.alias);
     let callers = |service: &ServiceName| {
         let mut bundles = vec![completed(None, own.clone())];
+        bundles.extend(alias.map(|alias| completed(None, Trust { domain: alias.to_owned(), ..own.clone() })));
         for (peer, trust) in trust::importers(view, service, &own.domain) {
             bundles.push(completed(Some(&peer), trust));
         }
@@ -75,7 +77,10 @@ pub(super) fn trust_bundle(
     };
 
     Some(match bundle {
-        None => roots(&completed(None, own.clone()).roots_pem),
+        None => {
+            let revoked_in_alias = alias.map(|alias| revoked(None, alias)).unwrap_or_default();
+            roots(&(completed(None, own.clone()).roots_pem + &revoked_in_alias))
+        }
         Some(TrustBundle::Peer(name)) => {
             let trust = completed(Some(name), Trust::of_peer(&*view.peer(name)?));
             validation(of_peer(name), trusting(&trust.roots_pem))

@@ -7,7 +7,8 @@ use weft_mesh::authz::Authorization;
 use weft_mesh::plan::{Cluster, EdgeTls, Inbound, LeafRequest, Origination, PathSupport, SecretRef, TlsBackendCluster};
 use weft_mesh::settings::{TlsRules, TlsVersion};
 use weft_model::config_entry::Protocol;
-use weft_names::spiffe;
+use weft_model::discovery_chain::Target;
+use weft_names::{Domains, spiffe};
 use weft_proto::any;
 use weft_proto::envoy::core::{
     ApiConfigSource, ApiVersion, ConfigSource, DataSource, TransportSocket, api_config_source, config_source,
@@ -83,30 +84,49 @@ pub(super) fn downstream_with(
 
 /// The TLS transport socket for connections to an upstream service. The server needs a certificate with the SPIFFE ID
 /// of that service.
-pub(super) fn upstream(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str) -> TransportSocket {
-    socket(any(&verifying(rules, protocol, sni, spiffe_id, ROOTS)))
+pub(super) fn upstream(rules: &TlsRules, protocol: Protocol, sni: &str, identities: &[String]) -> TransportSocket {
+    socket(any(&verifying(rules, protocol, sni, identities, ROOTS)))
 }
 
 /// The same for the target of a cluster. The certificate of a peer's service must come from that peer.
-pub(super) fn to_target(rules: &TlsRules, spec: &Cluster, trust_domain: &str) -> TransportSocket {
+pub(super) fn to_target(rules: &TlsRules, spec: &Cluster, domains: Domains<'_>) -> TransportSocket {
     let target = &spec.id.target;
     let context = if let Some(service) = &spec.peer {
-        verifying(rules, spec.protocol, &service.server_name, &service.spiffe_id, &of_peer(&target.peer))
+        verifying(
+            rules,
+            spec.protocol,
+            &service.server_name,
+            std::slice::from_ref(&service.spiffe_id),
+            &of_peer(&target.peer),
+        )
     } else {
-        let identity = spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), trust_domain);
-        verifying(rules, spec.protocol, &target.sni(trust_domain), &identity, ROOTS)
+        verifying(rules, spec.protocol, &target.sni(domains.current), &identities(target, domains), ROOTS)
     };
     socket(any(&UpstreamTlsContext { auto_host_sni: spec.paths == PathSupport::HostNames, ..context }))
 }
 
-fn verifying(rules: &TlsRules, protocol: Protocol, sni: &str, spiffe_id: &str, roots: &str) -> UpstreamTlsContext {
+/// The SPIFFE IDs that a target in this mesh may present.
+pub(super) fn identities(target: &Target, domains: Domains<'_>) -> Vec<String> {
+    domains
+        .iter()
+        .map(|domain| spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), domain))
+        .collect()
+}
+
+fn verifying(
+    rules: &TlsRules,
+    protocol: Protocol,
+    sni: &str,
+    identities: &[String],
+    roots: &str,
+) -> UpstreamTlsContext {
     let alpn: &[&str] = match protocol {
         Protocol::Tcp => &[],
         Protocol::Http => &["http/1.1"],
         Protocol::Http2 | Protocol::Grpc => &["h2"],
     };
     UpstreamTlsContext {
-        common_tls_context: Some(common(rules, alpn, vec![uri(exact(spiffe_id))], roots)),
+        common_tls_context: Some(common(rules, alpn, identities.iter().map(|id| uri(exact(id))).collect(), roots)),
         sni: weft_names::server_name::for_tls(sni),
         ..UpstreamTlsContext::default()
     }

@@ -10,7 +10,7 @@ use weft_testkit::{SECOND, until};
 use super::*;
 
 /// The operations without the method GET that write nothing.
-const QUESTIONS: [&str; 10] = [
+const QUESTIONS: [&str; 11] = [
     "/v1/acl/oidc/auth-url",
     "/v1/acl/rules/translate",
     "/v1/acl/templated-policy/preview/",
@@ -18,6 +18,7 @@ const QUESTIONS: [&str; 10] = [
     "/v1/discovery-chain/",
     "/v1/internal/acl/authorize",
     "/v1/weft/federation/check-join",
+    "/v1/weft/impact/detach",
     "/v1/weft/lint",
     "/v1/weft/prove",
     "/v1/weft/snapshot/dry-run",

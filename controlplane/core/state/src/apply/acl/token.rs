@@ -24,7 +24,7 @@ impl Txn {
         }
     }
 
-    pub(super) fn bootstrap(&mut self, token: &Token, reset: u64) -> Changed {
+    pub(in crate::apply) fn bootstrap(&mut self, token: &Token, reset: u64) -> Changed {
         let before = self.state.acl.bootstrapped_at;
         if before != 0 && before != reset {
             return Err(format!("{} (reset index: {before})", ErrorCode::Bootstrapped));
@@ -132,7 +132,7 @@ impl Txn {
         }
     }
 
-    pub(super) fn put_token(&mut self, token: Token) {
+    pub(in crate::apply) fn put_token(&mut self, token: Token) {
         if let Some(former) = self.state.acl.tokens.get(&token.accessor).cloned() {
             self.state.derived.remove_token(&former.value);
         }

@@ -17,7 +17,7 @@ use weft_model::ca::CaState;
 use weft_model::catalog::{Node, Proxy, Service, ServiceKind, Upstream};
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite, Target};
 use weft_model::config_entry::{ConfigEntry, InlineCertificate, Kind, ServiceIntentions, Source};
-use weft_model::datacenter::{FederationOp, JoinGrant, OtherDatacenter};
+use weft_model::datacenter::{DetachOp, FederationOp, JoinGrant, OtherDatacenter};
 use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::kv::KvVerb;
@@ -52,6 +52,7 @@ pub(super) const LIFECYCLES: &[(Step, Step)] = &[
     (create_holder, revoke_holder),
     (report_edges, forget_edges),
     (create_datacenter, delete_datacenter),
+    (create_datacenter, detach_datacenter),
     (create_peerings, delete_peerings),
     (abandon_objects, operate_cluster),
 ];
@@ -93,6 +94,8 @@ pub(super) fn found(run: &mut Run) {
     let anonymous = Box::new(Token { accessor: Token::ANONYMOUS, ..Token::default() });
     run.acl(AclOp::Establish { anonymous, initial: None });
     run.acl(AclOp::Bootstrap { token: Box::new(Names::of(STAYING).token(0)), reset: 0 });
+    // A primary becomes independent when its last secondary detaches.
+    run.write(FederationOp::Add(datacenter(&Names::of(STAYING))));
 
     let fillers = Vec::from_iter((50_000..51_024).map(Names::of));
     depart_gateways(run, &fillers);
@@ -443,6 +446,15 @@ fn create_datacenter(run: &mut Run, names: &Names) {
 
 fn delete_datacenter(run: &mut Run, names: &Names) {
     run.write(FederationOp::Forget(names.name("")));
+}
+
+fn detach_datacenter(run: &mut Run, names: &Names) {
+    for op in [
+        DetachOp::Release { secondary: names.name(""), tokens: BTreeSet::new(), drain: super::RETENTION },
+        DetachOp::Part { secondary: names.name(""), used_token: None },
+    ] {
+        run.write(FederationOp::Detach(Box::new(op)));
+    }
 }
 
 fn invite_peer(names: &Names) -> FederationOp {

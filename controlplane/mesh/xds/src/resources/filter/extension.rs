@@ -4,6 +4,7 @@
 use weft_mesh::plan::{Extension, ExtensionFilterRef, ExtensionKind, ExtensionSettings, HeaderProcessor};
 use weft_model::Datacenter;
 use weft_model::config_entry::WasmPlugin;
+use weft_names::Domains;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{
     AsyncDataSource, DataSource, ExtensionConfigSource, TypedExtensionConfig, async_data_source,
@@ -72,7 +73,7 @@ pub(super) fn of_connections(module: &ExtensionFilterRef) -> Filter {
 }
 
 /// The settings of the filter.
-pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacenter, trust_domain: &str) -> Resource {
+pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacenter, domains: Domains<'_>) -> Resource {
     let config = match &extension.settings {
         ExtensionSettings::Lua(script) => {
             let code = DataSource { specifier: Some(Specifier::InlineString(script.clone())), ..DataSource::default() };
@@ -84,10 +85,10 @@ pub(in crate::resources) fn settings(extension: &Extension, datacenter: &Datacen
             let policy = if plugin.fail_open { FailurePolicy::FailOpen } else { FailurePolicy::FailClosed };
             any(&NetworkWasm { config: Some(PluginConfig { failure_policy: policy.into(), ..wasm(plugin) }) })
         }
-        ExtensionSettings::ExtProc(processor) => any(&ext_proc(processor, trust_domain)),
+        ExtensionSettings::ExtProc(processor) => any(&ext_proc(processor, domains.current)),
         ExtensionSettings::Authorizer(service) => ext_authz::of_requests(service),
         ExtensionSettings::RateLimits(limits) => {
-            return local_ratelimit::settings(&extension.name, limits, datacenter, trust_domain);
+            return local_ratelimit::settings(&extension.name, limits, datacenter, domains);
         }
         ExtensionSettings::SharedLimit(limit) => return ratelimit::settings(&extension.name, limit),
     };

@@ -2,6 +2,7 @@
 
 use weft_mesh::authz::GrantRule;
 use weft_mesh::plan::ListenerForm;
+use weft_names::Domains;
 use weft_proto::POLICY_UNTIL;
 use weft_proto::envoy::rbac::Policy;
 use weft_proto::google::cel::constant::ConstantKind;
@@ -12,10 +13,10 @@ use super::rbac;
 
 /// The name and the policy. Only Envoy evaluates conditions; the built-in proxy reads the end in the name. gRPC has no
 /// condition on time, and keeps the policy until the leader has deleted the grant.
-pub(super) fn policy(grant: &GrantRule, trust_domain: &str, form: ListenerForm) -> (String, Policy) {
+pub(super) fn policy(grant: &GrantRule, domains: Domains<'_>, form: ListenerForm) -> (String, Policy) {
     let is_envoy = !matches!(form, ListenerForm::BuiltInProxy | ListenerForm::Proxyless);
     let policy = Policy {
-        principals: vec![rbac::principal(&grant.principal, trust_domain)],
+        principals: vec![rbac::principal(&grant.principal, domains)],
         permissions: vec![rbac::permission(&grant.condition)],
         condition: is_envoy.then(|| begins_before(grant.id.until())),
         ..Policy::default()

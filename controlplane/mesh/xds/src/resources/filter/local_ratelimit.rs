@@ -4,7 +4,7 @@
 use weft_mesh::plan::{CallerKey, Limited, RateLimits};
 use weft_mesh::text::Text;
 use weft_model::Datacenter;
-use weft_names::{patterns, spiffe};
+use weft_names::{Domains, patterns, spiffe};
 use weft_proto::envoy::core::{
     HeaderValue, HeaderValueOption, RuntimeFractionalPercent, TypedExtensionConfig, header_value_option,
 };
@@ -46,17 +46,19 @@ pub(in crate::resources) fn settings(
     name: &str,
     limits: &RateLimits,
     datacenter: &Datacenter,
-    trust_domain: &str,
+    domains: Domains<'_>,
 ) -> Resource {
     let mut descriptors = Vec::new();
     let mut rate_limits = Vec::new();
     for (position, limit) in limits.0.iter().enumerate() {
-        let (entry, action) = descriptor(position, &limit.limited, datacenter, trust_domain);
-        descriptors.push(LocalRateLimitDescriptor {
+        let (entry, action) = descriptor(position, &limit.limited, datacenter, domains.current);
+        let of_alias = domains.alias.map(|alias| descriptor(position, &limit.limited, datacenter, alias).0);
+        let of_alias = of_alias.filter(|other| *other != entry);
+        descriptors.extend(std::iter::once(entry).chain(of_alias).map(|entry| LocalRateLimitDescriptor {
             entries: vec![entry],
             token_bucket: Some(bucket(limit.per_second, limit.burst)),
             ..LocalRateLimitDescriptor::default()
-        });
+        }));
 
         // The limits of several callers have the same action.
         let selector =

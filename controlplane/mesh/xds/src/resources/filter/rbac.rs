@@ -12,7 +12,7 @@ use weft_model::config_entry::SourceRule;
 use weft_model::intention::{self, RequiredClaim};
 use weft_model::revocation::Holder;
 use weft_names::holder::{LUA_MATCHER, SHORT_LENGTH};
-use weft_names::spiffe;
+use weft_names::{Domains, spiffe};
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{CidrRange, DataSource};
 use weft_proto::envoy::extension::lua_matcher::Lua;
@@ -40,6 +40,7 @@ pub(in crate::resources) const NETWORK: &str = "envoy.filters.network.rbac";
 const LAYER4: &str = "consul-intentions-layer4";
 const LAYER7: &str = "consul-intentions-layer7";
 const SEVERAL_DOMAINS: &str = "several-trust-domains";
+const FORMER_DOMAIN: &str = "former-trust-domain";
 const SOURCES: &str = "source-ranges";
 const REVOKED: &str = "revoked";
 
@@ -168,7 +169,7 @@ pub(in crate::resources) fn network(authorization: &Authorization, form: Listene
 /// Converts compiled intentions and grants into RBAC policies. All policies have the same action, `listed`, and
 /// requests that match none get the opposite one.
 fn rules(authorization: &Authorization, form: ListenerForm, search: RevokedSearch) -> Rbac {
-    let callers = |callers: &[Caller]| principals(callers, &authorization.trust_domain, form);
+    let callers = |callers: &[Caller]| principals(callers, authorization.own_domains(), form);
     let mut policies = HashMap::new();
     let mut callers_by_policy = HashMap::new();
     if !authorization.layer4.is_empty() {
@@ -191,7 +192,7 @@ fn rules(authorization: &Authorization, form: ListenerForm, search: RevokedSearc
         policies = complement(policies);
     }
     for grant in &authorization.grants {
-        let (name, policy) = super::grant::policy(grant, &authorization.trust_domain, form);
+        let (name, policy) = super::grant::policy(grant, authorization.own_domains(), form);
         callers_by_policy.insert(name.clone(), &grant.principal);
         policies.insert(name, policy);
     }
@@ -199,6 +200,9 @@ fn rules(authorization: &Authorization, form: ListenerForm, search: RevokedSearc
     // Certificates with names in several trust domains, and revoked ones, are denied whatever the other policies say.
     if let Some(forged) = of_several_domains(&authorization.trust_domains().collect::<Vec<_>>()) {
         deny(&mut policies, SEVERAL_DOMAINS, listed, forged);
+    }
+    if let Some(domain) = &authorization.refused_domain {
+        deny(&mut policies, FORMER_DOMAIN, listed, named(TextPattern::Prefix(spiffe::prefix(domain))));
     }
     // The built-in proxy gets the holders of revoked certificates with its CA roots instead, and proxyless gRPC cannot
     // match a certificate's subject.
@@ -320,7 +324,7 @@ fn exclude_revoked(
     search: RevokedSearch,
 ) {
     for (name, policy) in policies {
-        let selected = callers.get(name).map(|callers| rules.revoked.among(callers, &rules.trust_domain));
+        let selected = callers.get(name).map(|callers| rules.revoked.among(callers, rules.own_domains()));
         let revoked = selected.as_ref().unwrap_or(&rules.revoked);
         if !revoked.is_empty() {
             exclude(policy, holders(revoked, search));
@@ -358,14 +362,14 @@ fn any_of(ids: Vec<Principal>) -> Principal {
 }
 
 /// The principals of a policy for these callers. Envoy tries them one by one, so lean listeners get as few as possible.
-pub(super) fn principals(callers: &[Caller], trust_domain: &str, form: ListenerForm) -> Vec<Principal> {
+pub(super) fn principals(callers: &[Caller], domains: Domains<'_>, form: ListenerForm) -> Vec<Principal> {
     if !form.is_lean() {
-        return callers.iter().map(|caller| principal(caller, trust_domain)).collect();
+        return callers.iter().map(|caller| principal(caller, domains)).collect();
     }
 
     let mut whole = Vec::new();
     let mut with_exceptions = Vec::new();
-    for (pattern, exceptions) in callers.iter().map(|caller| caller.patterns(trust_domain)) {
+    for (pattern, exceptions) in callers.iter().map(|caller| caller.patterns(domains)) {
         if exceptions.is_empty() {
             whole.push(pattern);
         } else {
@@ -389,8 +393,8 @@ fn joined(patterns: Vec<String>) -> impl Iterator<Item = Principal> {
     groups.into_iter().map(|group| authenticated(&group))
 }
 
-pub(super) fn principal(caller: &Caller, trust_domain: &str) -> Principal {
-    let (pattern, but) = caller.patterns(trust_domain);
+pub(super) fn principal(caller: &Caller, domains: Domains<'_>) -> Principal {
+    let (pattern, but) = caller.patterns(domains);
     if but.is_empty() {
         return authenticated(&pattern);
     }

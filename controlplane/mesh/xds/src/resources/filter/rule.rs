@@ -31,7 +31,7 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
 /// The name of the filter and its configuration for a virtual host; `None`: only the default policy denies.
 pub(in crate::resources) fn of_host(authorization: &Authorization, form: ListenerForm) -> Option<(String, Any)> {
     let policy = |Denial { name, principal, condition }: &Denial| {
-        let principals = rbac::principals(std::slice::from_ref(principal), &authorization.trust_domain, form);
+        let principals = rbac::principals(std::slice::from_ref(principal), authorization.own_domains(), form);
         (name.clone(), Policy { principals, permissions: vec![rbac::permission(condition)], ..Policy::default() })
     };
     let policies = authorization.denials.iter().map(policy).collect();

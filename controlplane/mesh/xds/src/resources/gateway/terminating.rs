@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use weft_mesh::Mesh;
 use weft_mesh::endpoints::{self, Endpoints};
 use weft_mesh::plan::{ConnectionPool, Inbound, Limits, LinkedCluster, RetryBudget, TerminatingListener};
+use weft_names::{Domains, server_name};
 use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, DnsLookupFamily, EdsClusterConfig};
 use weft_proto::envoy::cluster::{Cluster, UpstreamConnectionOptions};
 use weft_proto::envoy::core::TrafficDirection;
@@ -38,9 +39,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         notices.extend(authorization.notices.iter().cloned());
         notices.extend(authorization.revoked.memory_notice(inbound));
 
-        // Also accept the form of the name in which labels that are invalid in DNS are replaced by hashes.
-        let name = linked.server_name.to_ascii_lowercase();
-        let server_names = Vec::from_iter(BTreeSet::from([weft_names::server_name::for_tls(&name), name]));
+        let server_names = accepted_names(&linked.server_name, authorization.own_domains());
         let mut chain = FilterChain {
             filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
             metadata: linked.outside.as_deref().map(transparent::metadata),
@@ -71,6 +70,15 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         ..Listener::default()
     };
     Built { notices, ..Built::of(resources.into_iter().chain([Resource::of(&listener)])) }
+}
+
+/// A server name in each trust domain of the mesh, and also with hashes for the labels that are invalid in DNS.
+fn accepted_names(name: &str, domains: Domains<'_>) -> Vec<String> {
+    let name = name.to_ascii_lowercase();
+    let in_alias =
+        name.strip_suffix(domains.current).zip(domains.alias).map(|(labels, alias)| format!("{labels}{alias}"));
+    let forms = std::iter::once(name).chain(in_alias).flat_map(|name| [server_name::for_tls(&name), name]);
+    Vec::from_iter(forms.collect::<BTreeSet<_>>())
 }
 
 pub(super) fn routes(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Built {

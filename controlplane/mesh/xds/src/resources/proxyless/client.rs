@@ -7,7 +7,7 @@ use weft_mesh::Notice;
 use weft_mesh::endpoints::Endpoints;
 use weft_mesh::plan::{self, AggregateCluster, ClusterId, RouteTable};
 use weft_mesh::routing::Balance;
-use weft_names::{server_name, spiffe};
+use weft_names::{Domains, server_name};
 use weft_proto::any;
 use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, EdsClusterConfig, LbConfig, LbPolicy};
 use weft_proto::envoy::cluster::{Cluster, OutlierDetection};
@@ -61,8 +61,9 @@ fn panic_name(id: &ClusterId, domain: &str) -> String {
 
 /// The clusters of a target. gRPC has no panic threshold, and no limit of ejections helps when the other endpoints leave. So
 /// each route leads to an aggregate, whose last members have the endpoints again, without outlier detection.
-pub(super) fn clusters(spec: &plan::Cluster, domain: &str) -> Vec<Resource> {
-    let ejecting = cluster(spec, domain);
+pub(super) fn clusters(spec: &plan::Cluster, domains: Domains<'_>) -> Vec<Resource> {
+    let domain = domains.current;
+    let ejecting = cluster(spec, domains);
     let panic = Cluster { name: panic_name(&spec.id, domain), outlier_detection: None, ..ejecting.clone() };
     // grpc-go takes the load balancing from the aggregate.
     let aggregate = (!spec.id.is_member).then(|| Cluster {
@@ -92,7 +93,8 @@ fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
     })
 }
 
-fn cluster(spec: &plan::Cluster, domain: &str) -> Cluster {
+fn cluster(spec: &plan::Cluster, domains: Domains<'_>) -> Cluster {
+    let domain = domains.current;
     let (lb_policy, lb_config) = balancer(spec.balance);
     let sni = server_name::for_tls(&spec.id.target.sni(domain));
     Cluster {
@@ -103,7 +105,7 @@ fn cluster(spec: &plan::Cluster, domain: &str) -> Cluster {
         lb_config,
         circuit_breakers: Some(cluster::circuit_breakers(&spec.limits, spec.retry_budget)),
         outlier_detection: outlier_detection(&spec.outliers),
-        transport_socket: (!spec.id.target.is_plain()).then(|| verifying(std::slice::from_ref(&spec.id), sni, domain)),
+        transport_socket: (!spec.id.target.is_plain()).then(|| verifying(std::slice::from_ref(&spec.id), sni, domains)),
         ..Cluster::default()
     }
 }
@@ -116,7 +118,8 @@ fn outlier_detection(spec: &plan::OutlierDetection) -> Option<OutlierDetection> 
     (spec.max_ejection_percent != Some(0)).then_some(detection)
 }
 
-pub(super) fn aggregate(spec: &AggregateCluster, balance: Balance, domain: &str) -> Resource {
+pub(super) fn aggregate(spec: &AggregateCluster, balance: Balance, domains: Domains<'_>) -> Resource {
+    let domain = domains.current;
     let (lb_policy, lb_config) = balancer(balance);
     Resource::of(&Cluster {
         name: aggregate_name(&spec.id, domain),
@@ -124,17 +127,15 @@ pub(super) fn aggregate(spec: &AggregateCluster, balance: Balance, domain: &str)
         lb_policy: lb_policy.into(),
         lb_config,
         // A library that takes the TLS settings from here, and not from the members, must not call without TLS.
-        transport_socket: Some(verifying(&spec.members, String::new(), domain)),
+        transport_socket: Some(verifying(&spec.members, String::new(), domains)),
         ..Cluster::default()
     })
 }
 
 /// Mutual TLS to a server with the identity of one of these clusters.
-fn verifying(clusters: &[ClusterId], sni: String, domain: &str) -> TransportSocket {
-    let identity = |ClusterId { target, .. }: &ClusterId| {
-        exact(&spiffe::service_id(target.service.as_str(), target.datacenter.as_str(), domain))
-    };
-    let common_tls_context = Some(mutual_tls(clusters.iter().map(identity).collect()));
+fn verifying(clusters: &[ClusterId], sni: String, domains: Domains<'_>) -> TransportSocket {
+    let identities = clusters.iter().flat_map(|cluster| tls::identities(&cluster.target, domains));
+    let common_tls_context = Some(mutual_tls(identities.map(|id| exact(&id)).collect()));
     tls::socket(any(&UpstreamTlsContext { common_tls_context, sni, ..UpstreamTlsContext::default() }))
 }
 

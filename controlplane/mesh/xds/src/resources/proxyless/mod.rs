@@ -7,6 +7,7 @@ mod summary;
 use weft_mesh::Mesh;
 use weft_mesh::endpoints::Endpoints;
 use weft_mesh::plan::ProxylessPart;
+use weft_names::Domains;
 use weft_proto::envoy::extension::tls::common_tls_context::ValidationContextType;
 use weft_proto::envoy::extension::tls::{
     CertificateProviderPluginInstance, CertificateValidationContext, CommonTlsContext,
@@ -31,12 +32,13 @@ pub use summary::Summary;
 /// The name of the certificate provider in gRPC's bootstrap file.
 pub const CERTIFICATE_PROVIDER: &str = "weft";
 
-pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &ProxylessPart, domain: &str) -> Built {
+pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &ProxylessPart, domains: Domains<'_>) -> Built {
+    let domain = domains.current;
     match part {
         ProxylessPart::Servers { servers, cut } => server::build(mesh, view, servers, *cut),
         ProxylessPart::Target(table) => Built::of([client::listener(&table.name), client::routes(table, domain)]),
-        ProxylessPart::Cluster(spec) => Built::of(client::clusters(spec, domain)),
-        ProxylessPart::Aggregate(spec, balance) => Built::of([client::aggregate(spec, *balance, domain)]),
+        ProxylessPart::Cluster(spec) => Built::of(client::clusters(spec, domains)),
+        ProxylessPart::Aggregate(spec, balance) => Built::of([client::aggregate(spec, *balance, domains)]),
         ProxylessPart::Endpoints { id, is_ring } => {
             let endpoints = mesh.endpoints_through(view, &id.target, id.gateway);
             client::endpoints(id, domain, &endpoints.value, if *is_ring { client::in_ring } else { client::by_weight })

@@ -1,0 +1,111 @@
+//! What remains of a federation's tokens and roots after a detachment.
+
+use serde_json::{Value, json};
+use weft_testkit::Server;
+
+use super::{ACLS, DEFAULTS, ROOT, defaults, federation, names, ok, status, until, weft};
+
+const ROOTS: &str = "/v1/connect/ca/roots";
+
+/// Returns the accessor and the secret.
+async fn token(server: &Server, fields: Value) -> [String; 2] {
+    let created = ok(server, "PUT", "/v1/acl/token", &fields).await;
+    ["AccessorID", "SecretID"].map(|key| created[key].as_str().unwrap().to_owned())
+}
+
+async fn accepts(server: &Server, secret: &str) -> bool {
+    status(server, &format!("/v1/acl/token/self?token={secret}")).await == 200
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_global_token_and_each_root_is_valid_on_one_side_at_most() {
+    let cluster = federation(2, ACLS).await;
+    let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
+    ok(dc2, "PUT", "/v1/config", &defaults("api", "http")).await;
+
+    let [_, of_proxy] = token(dc2, json!({"ServiceIdentities": [{"ServiceName": "api"}]})).await;
+    let [shared_id, shared] = token(dc2, json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
+    ok(dc2, "PUT", "/v1/catalog/register", &json!({"Node": "idle", "Address": "127.0.0.9"})).await;
+    let [_, of_agent] = token(dc2, json!({"NodeIdentities": [{"NodeName": "idle", "Datacenter": "dc2"}]})).await;
+    let [_, local] = token(dc2, json!({"Local": true, "Policies": [{"Name": "global-management"}]})).await;
+    for (server, service, secret) in [(dc2, "api", &of_proxy), (dc2, "web", &shared), (dc1, "web", &shared)] {
+        until(server, &format!("/v1/agent/connect/ca/leaf/{service}?token={secret}"), Value::is_object).await;
+    }
+    let before = ok(dc1, "GET", ROOTS, &Value::Null).await;
+    let snapshot = |server: &Server| cluster.path().join(format!("{}.snap", server.setup.name)).display().to_string();
+    for server in [dc1, dc2] {
+        weft(server, &format!("snapshot save {}", snapshot(server))).await.unwrap();
+    }
+
+    let file = cluster.path().join("dc2.token");
+    let detach = format!("datacenter detach dc2 --drain 0s --management-token-file {}", file.display());
+    let refusal = weft(dc2, &detach).await.unwrap_err();
+    assert!(refusal.contains(&shared_id) && refusal.contains("on both sides"), "{refusal}");
+    weft(dc2, &format!("{detach} --leave-token {shared_id}")).await.unwrap();
+    let management = std::fs::read_to_string(file).unwrap();
+
+    for is_restored in [false, true] {
+        for (server, secret) in [(dc1, ROOT), (dc2, &management)].into_iter().filter(|_| is_restored) {
+            let address = format!("{}:8500", server.setup.address);
+            let ended = weft_testkit::run(&[
+                "snapshot",
+                "restore",
+                "--http-addr",
+                &address,
+                "--token",
+                secret,
+                &snapshot(server),
+            ])
+            .await;
+            assert_eq!(ended.code, 0, "{}", ended.stderr);
+        }
+
+        for (secret, is_in_dc1) in [
+            (ROOT, true),
+            (&shared, true),
+            (&of_proxy, false),
+            (&of_agent, false),
+            (&local, false),
+            (&management, false),
+        ] {
+            assert_eq!([accepts(dc1, secret).await, accepts(dc2, secret).await], [is_in_dc1, !is_in_dc1]);
+        }
+        for (server, secret) in [(dc1, ROOT), (dc2, &management)] {
+            let roots = ok(server, "GET", &format!("{ROOTS}?token={secret}"), &Value::Null).await;
+            assert!(roots["Roots"].as_array().unwrap().iter().all(|root| root["ID"] != before["ActiveRootID"]));
+            assert_eq!(roots["TrustDomain"] == before["TrustDomain"], secret == ROOT);
+            assert_eq!(names(&ok(server, "GET", &format!("{DEFAULTS}?token={secret}"), &Value::Null).await), ["api"]);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_token_that_manages_only_the_secondary_needs_no_primary_and_leaves_with_it() {
+    let cluster = federation(2, ACLS).await;
+    let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
+    ok(dc2, "PUT", "/v1/acl/policy", &json!({"Name": "dc2", "Rules": "acl = \"write\"", "Datacenters": ["dc2"]})).await;
+    let [_, secret] = token(dc2, json!({"Policies": [{"Name": "dc2"}]})).await;
+
+    let file = cluster.path().join("dc2.token");
+    weft(dc2, &format!("datacenter detach dc2 --drain 0s --management-token-file {}", file.display())).await.unwrap();
+    assert_eq!([accepts(dc1, &secret).await, accepts(dc2, &secret).await], [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_absent_proxy_holds_up_the_detachment_until_an_operator_forces_it() {
+    let cluster = federation(2, "").await;
+    let dc2 = &cluster.servers[1];
+    ok(
+        dc2,
+        "PUT",
+        "/v1/agent/service/register",
+        &json!({"Name": "api", "Port": 80, "Connect": {"SidecarService": {}}}),
+    )
+    .await;
+
+    weft(dc2, "datacenter detach dc2 --drain 0s --timeout 1s").await.unwrap_err();
+    until(dc2, "/v1/weft/federation/detach", |progress| progress.to_string().contains("api-sidecar-proxy")).await;
+
+    weft(dc2, "connect ca rotate --force").await.unwrap();
+    assert!(weft(dc2, "datacenter detach dc2").await.unwrap().contains("is detached"));
+}
