@@ -4,6 +4,7 @@
 //! `weft_testkit::envoy_binary` says where the tests look for Envoy.
 #![allow(clippy::unwrap_used)]
 
+mod addresses;
 mod answers;
 mod calls;
 mod canaries;

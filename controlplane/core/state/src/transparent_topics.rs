@@ -15,6 +15,7 @@ use crate::container_addresses::bridge_addresses;
 use crate::diff::differences;
 use crate::mesh_destinations::Sidecar;
 use crate::mesh_networks::{Member, MeshNetworks};
+use crate::remote_addresses::RemoteAddresses;
 use crate::reported_addresses::listening_addresses;
 use crate::state::State;
 use crate::view::StateView;
@@ -39,6 +40,7 @@ pub(crate) struct TransparentIndexes {
     sources: OrdSet<(u64, ServiceName)>,
     /// The addresses of sidecars, and the assigned virtual IPs.
     pub(crate) networks: MeshNetworks,
+    pub(crate) remote: RemoteAddresses,
     /// The instances that have [`CLOSED_PORTS_META`].
     with_closed_ports: OrdSet<(NodeName, ServiceId)>,
 }
@@ -55,6 +57,7 @@ impl TransparentIndexes {
         let sidecars = state.services.keys().flat_map(|key| state.sidecar_addresses(key));
         let assigned = state.chosen_ips.values().flatten().copied().map(Member::Assigned);
         all.networks.update(&[], &Vec::from_iter(sidecars.chain(assigned)));
+        all.remote.update(&State::default(), state);
         all.with_closed_ports = state.services.keys().filter(|key| state.has_closed_ports(key)).cloned().collect();
         all
     }
@@ -116,6 +119,8 @@ impl State {
 
         let mut topics = Vec::new();
         let mut instances = BTreeSet::new();
+        // The addresses of local nodes and instances, which hide those of other datacenters.
+        let mut local = Vec::new();
         for topic in &*touched {
             if let Topic::Instance(node, id) = topic {
                 instances.insert((node.clone(), id.clone()));
@@ -123,6 +128,9 @@ impl State {
                 && self.node_addresses(name) != older.node_addresses(name)
             {
                 instances.extend(older.services_on(name).map(|service| (name.clone(), service.value.id.clone())));
+                for node in [older, self].into_iter().filter_map(|state| state.nodes.get(name)) {
+                    local.extend(node.value.address.parse().into_iter().chain(Sidecar::second_address(&node.value)));
+                }
                 let claimed = [older.claimed_addresses(name), self.claimed_addresses(name)].concat();
                 topics.extend(claimed.into_iter().map(TransparentTopic::Address));
             } else if let Topic::Intentions(destination) = topic {
@@ -139,6 +147,18 @@ impl State {
                     topics.push(TransparentTopic::Outside);
                 }
             }
+        }
+
+        if !self.federation.imported.ptr_eq(&older.federation.imported) {
+            let mut remote = std::mem::take(&mut self.transparent_indexes.remote);
+            topics.extend(remote.update(older, self));
+            self.transparent_indexes.remote = remote;
+        }
+        if !self.federation.imported.is_empty() {
+            let changed = instances.iter().flat_map(|key| [older.services.get(key), self.services.get(key)]).flatten();
+            local.extend(changed.filter_map(|service| service.value.address.parse::<IpAddr>().ok()));
+            local.retain(|address| self.transparent_indexes.remote.contains(address));
+            topics.extend(local.into_iter().map(TransparentTopic::Address));
         }
 
         for key in &instances {

@@ -521,6 +521,9 @@ fn admit(
 /// An unhealthy instance stays in the list, without a weight. Only a subset can set `only_passing`, the second argument
 /// of `weighted`. An unknown query or an invalid filter selects no instances.
 fn select(view: &StateView<'_>, target: &Target, mut instances: Vec<Instance>) -> Vec<(Instance, Option<u32>)> {
+    if let Some(key) = target.instance {
+        instances.retain(|instance| ring_key(instance) == key);
+    }
     if !target.port.is_empty() {
         instances.retain(|instance| instance.service.value.port_named(&target.port).is_some());
     }

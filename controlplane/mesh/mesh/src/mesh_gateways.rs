@@ -49,6 +49,13 @@ impl GatewayMode {
         }
     }
 
+    /// The mode for a caller that has no paths to a target. A gateway would then choose among all instances, so a call to a
+    /// single one goes to its address.
+    #[must_use]
+    pub const fn without_paths(self, target: &Target) -> Self {
+        if target.instance.is_some() { Self::None } else { self }
+    }
+
     /// The mode for calls from the datacenter `local` to a target. The mode that the caller has `chosen` takes
     /// precedence over the `service-defaults` of the target, and those over `proxy-defaults`. Calls within a datacenter
     /// never pass a gateway.

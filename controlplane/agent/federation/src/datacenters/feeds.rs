@@ -256,6 +256,7 @@ impl Selection for MeshEndpoints {
 
         let export = |instance: &Instance| {
             let mut exported = instance.exported();
+            view.add_application_ports(&mut exported);
             if *listing == Listing::MeshGateways && forwards_paths(view, &exported.service) {
                 offer_paths(&mut exported, &[]);
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use weft_names::cluster_name::has_prefix;
+use weft_names::gateway_path::RingKey;
 use weft_names::server_name::ESCAPE;
 use weft_names::{ClusterName, Labels, PARTITION, Place, ServerName, namespace};
 
@@ -66,6 +67,7 @@ impl CompiledTarget {
             query: String::new(),
             is_escaped: self.is_escaped,
             selection: None,
+            instance: None,
         }
     }
 }
@@ -86,6 +88,8 @@ pub struct Target {
     /// Whether [`ESCAPE`] precedes the name of the service in the id and the server name. [`Target::named_in`] decides.
     pub is_escaped: bool,
     pub selection: Option<Arc<Selection>>,
+    /// The only instance, if the application has called its address.
+    pub instance: Option<RingKey>,
 }
 
 /// The backend of a resolver to which a target is limited.

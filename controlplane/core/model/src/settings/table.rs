@@ -7,7 +7,8 @@ use super::{
 use crate::feature::VERSION_0_5;
 
 /// The rows that are newer than the `cluster-defaults` entry, with their feature levels.
-pub(super) const ADDED_ROWS: &[(&str, u32)] = &[(ADAPTIVE_RESILIENCE.about.key, VERSION_0_5)];
+pub(super) const ADDED_ROWS: &[(&str, u32)] =
+    &[(ADAPTIVE_RESILIENCE.about.key, VERSION_0_5), (REMOTE_DIRECT_CALLS.about.key, VERSION_0_5)];
 
 /// Declares a constant for each row, and lists them all in `TABLE`, so that no row can be missing there.
 macro_rules! table {
@@ -318,6 +319,24 @@ table! {
                 HTTP/1 requests away from a sick instance. A failover also starts when instances are slow or flaky. \
                 A service that must get no calls without its agent needs LastResort = false. An Envoy that an \
                 earlier version has started needs a restart, and in Kubernetes connectInject.verifyEnvoy.",
+            ),
+        },
+        first_default: false,
+        later_defaults: &[(Release::V0_5, true)],
+        consul_default: Some(false),
+        protection: None,
+    };
+
+    REMOTE_DIRECT_CALLS: bool = Setting {
+        about: About {
+            key: "remote_direct_calls",
+            scope: Scope::Proxy,
+            summary: "Transparent proxies use mutual TLS and mesh gateways for calls to the address of an instance \
+                in another datacenter, as with api.service.dc2.consul.",
+            page: "calls-between-datacenters.md",
+            adoption: Adoption::Caution(
+                "Such calls then need an intention, and a way to the instance's sidecar. If the networks of two \
+                datacenters overlap, register the local hosts that have the address and port of a remote instance.",
             ),
         },
         first_default: false,

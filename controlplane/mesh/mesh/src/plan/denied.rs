@@ -71,7 +71,11 @@ pub fn called_service(
     let Some((origin, name)) = owners.value.get(&address.ip()).and_then(|owners| owners.first()) else {
         let containers = node.into_iter().flat_map(|node| view.containers_at(address.ip(), Some(node)));
         let mut instances = view.sidecars_at(address.ip()).into_iter().chain(containers);
-        return instances.find(|(_, sidecar)| sidecar.ports.contains_key(&address.port())).map(|(service, _)| service);
+        if let Some((service, _)) = instances.find(|(_, sidecar)| sidecar.ports.contains_key(&address.port())) {
+            return Some(service);
+        }
+        let mut remote = view.remote_sidecars_at(address.ip()).into_iter();
+        return remote.find(|sidecar| sidecar.ports.contains_key(&address.port())).map(|sidecar| sidecar.service);
     };
 
     let mut ports = view.document::<ServiceResolver>(name.as_str()).into_iter().flat_map(|resolver| &resolver.ports);

@@ -108,8 +108,12 @@ pub(super) fn has_direct_calls(view: &StateView<'_>, instance: &Sidecar) -> bool
 fn is_moving_in(view: &StateView<'_>, service: &ServiceName, instance: &Sidecar) -> bool {
     admits_plain_text(view, service, &instance.registration, &mut Vec::new()) && {
         let checks = view.instance_checks(&instance.node, &instance.registration.id);
-        checks.iter().any(|check| check.value.kind == "tcp" && check.value.status == CheckStatus::Critical)
+        checks.iter().any(|check| is_sidecar_down(&check.value))
     }
+}
+
+pub(super) fn is_sidecar_down(check: &weft_model::health::Check) -> bool {
+    check.kind == "tcp" && check.status == CheckStatus::Critical
 }
 
 /// Whether transparent proxies treat calls to the address of this instance as calls within the mesh.
@@ -239,7 +243,7 @@ impl TransparentListener {
         let about = format!("calls of {} to {service}", plan.proxy.id);
 
         for (&port, &listener) in &instance.ports {
-            let destination_port = name_of_port(instance, listener);
+            let destination_port = name_of_port(&instance.registration, listener);
             let wanted = Upstream { destination_name: service.clone(), destination_port, ..Upstream::default() };
             let upstream = upstream(view, sidecar, proxy, wanted);
             let prepared = outbound::prepare(plan, mesh, view, &about, listeners, &upstream, self.bind.clone());
@@ -275,7 +279,7 @@ impl TransparentListener {
             // So does a container, whose listeners are not published.
             let is_redirected = instance.claim == Claim::Shared || instance.registration.is_container();
             let listener = if is_redirected { called } else { SocketAddr::new(instance.address, *public) };
-            let port_name = name_of_port(instance, *public);
+            let port_name = name_of_port(&instance.registration, *public);
             let name = format!("{service}?instance={called}");
 
             let prepared = known.entry((service.clone(), port_name.clone())).or_insert_with(|| {
@@ -340,7 +344,7 @@ impl TransparentListener {
 
         // If the kernel of the instance does not redirect a port to its sidecar, connect to the public listener.
         for (port, public) in proxied_ports(instance) {
-            let target = self.connections_to(&target, name_of_port(instance, *public));
+            let target = self.connections_to(&target, name_of_port(&instance.registration, *public));
             if !may_bypass {
                 self.forward(*address, *port, &name, Passthrough::Nowhere);
             } else if redirection.as_ref().is_none_or(|redirection| redirection.redirected.contains(port)) {
@@ -361,8 +365,8 @@ impl TransparentListener {
 }
 
 /// The name of the port behind a public listener; empty for the default port.
-fn name_of_port(instance: &Sidecar, public: u16) -> String {
-    let named = instance.registration.ports.iter().find(|named| named.port == public && !named.default);
+pub(super) fn name_of_port(sidecar: &Service, public: u16) -> String {
+    let named = sidecar.ports.iter().find(|named| named.port == public && !named.default);
     named.map(|named| named.name.clone()).unwrap_or_default()
 }
 

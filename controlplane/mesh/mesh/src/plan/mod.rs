@@ -33,6 +33,7 @@ mod outbound;
 mod peers;
 mod proxyless;
 mod rate_limits;
+mod remote_instances;
 mod remote_targets;
 pub(crate) mod resilience;
 mod server_names;

@@ -83,7 +83,7 @@ pub(crate) fn owners(view: &StateView<'_>) -> Owners {
 
 /// The services and instances that have these addresses, without their other addresses.
 pub(super) fn services_at(mesh: &Mesh, view: &StateView<'_>, caller: &ProxyId, addresses: &Asked) -> Services {
-    let mut services = Services::default();
+    let mut services = Services { asked: addresses.clone(), ..Services::default() };
     let mut local = BTreeSet::new();
     for address in addresses {
         // Record the dependency, so that the plan is recomputed when the address changes its owner.

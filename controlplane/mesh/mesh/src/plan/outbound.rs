@@ -291,6 +291,7 @@ pub(super) fn prepare_chain(
     if Defaults::of(view).are_consuls() && routing.targets.values().all(|to| to.failover.is_empty()) {
         policy.outliers.max_ejection_percent.get_or_insert(CONSUL_EJECTION_PERCENT);
     }
+    policy.is_customized |= routing.targets.keys().any(|target| target.instance.is_some());
     policy.adaptive = AdaptiveProxy::of(listeners);
     policy.remote = remote_targets::targets(mesh, view, &plan.registration, upstream, &routing);
     let (customization, mut parts) = policy.clusters(&name, &routing, plan, view);

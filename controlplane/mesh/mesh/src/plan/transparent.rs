@@ -24,7 +24,9 @@ use weft_state::{MeshDestination, Sidecar, StateView};
 
 use super::instances::{InstanceRequests, is_dialed_directly, may_have_direct_calls};
 use super::on_demand::{self, Asked, Coverage};
-use super::{CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, bound_sources, destinations, outbound};
+use super::{
+    CalledHosts, ListenerForm, Listeners, Outbound, Part, Plan, bound_sources, destinations, outbound, remote_instances,
+};
 use crate::address::Bind;
 use crate::call::CHAIN_KINDS;
 use crate::destination_sample::COMPLETE_MAX;
@@ -122,6 +124,8 @@ pub struct CalledAddress {
 pub(super) struct Services {
     /// Whether these are all services of the mesh.
     pub(super) are_all: bool,
+    /// Otherwise, the addresses at which they were found.
+    pub(super) asked: Asked,
     pub(super) local: Vec<MeshDestination>,
     /// The services of other clusters, with their virtual IPs.
     pub(super) imported: Vec<(Origin, ServiceName, IpAddr)>,
@@ -207,7 +211,10 @@ pub(super) fn add(plan: &mut Plan, context: SidecarContext<'_>, asked: Option<&A
 
     // A proxy that asks also needs to know the networks in which further addresses can belong to the mesh.
     let is_narrow = view.resolve_for(&TRANSPARENT_NETWORKS, &proxy.config).value == Networks::Narrow;
-    let networks = if services.are_all { BTreeSet::new() } else { mesh.networks(view, is_narrow) };
+    let mut networks = if services.are_all { BTreeSet::new() } else { mesh.networks(view, is_narrow) };
+    if !services.are_all && remote_instances::are_called(context) {
+        networks.extend(view.remote_networks(is_narrow));
+    }
     for listener in listener.on_demand((asked, &destination_ips), networks, forget_after_ms) {
         plan.parts.insert(Part::Transparent(Arc::new(listener)));
     }
@@ -283,7 +290,7 @@ fn imported_services(plan: &mut Plan, view: &StateView<'_>) -> Vec<(Origin, Serv
 fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services {
     let mut imported = imported_services(plan, view);
     let Some(sample) = mesh.sampled_destinations(&plan.service) else {
-        return Services { are_all: true, local: view.mesh_destinations(), imported, instances: Vec::new() };
+        return Services { are_all: true, local: view.mesh_destinations(), imported, ..Services::default() };
     };
 
     let mut count = 0;
@@ -301,7 +308,7 @@ fn all_services(plan: &mut Plan, mesh: &Mesh, view: &StateView<'_>) -> Services 
     }
     view.note(Topic::DefaultPolicy);
 
-    Services { are_all: true, local: view.mesh_destinations_among(sample), imported, instances: Vec::new() }
+    Services { are_all: true, local: view.mesh_destinations_among(sample), imported, ..Services::default() }
 }
 
 /// Decides which services the application may call, and notes as few topics as that needs.
@@ -450,6 +457,7 @@ impl TransparentListener {
         for (origin, name, address) in &services.imported {
             self.add_imported_service(plan, context, &access, origin, name, *address);
         }
+        self.add_remote_instances(plan, context, &access, services);
     }
 
     /// Adds upstreams without addresses for the allowed services to which `destinations` redirect.

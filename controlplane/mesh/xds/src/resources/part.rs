@@ -108,11 +108,12 @@ fn endpoints(
     domain: &str,
 ) -> Built {
     let name = cluster.name(domain);
-    let endpoints = &mesh.endpoints_through(view, &cluster.target, cluster.gateway).value;
+    let reach = choice.map(|_| mesh.reach(view, &cluster.target, cluster.gateway));
+    let paths = choice.zip(reach.as_ref().and_then(|reach| reach.value.as_ref()));
+    let gateway = if paths.is_some() { cluster.gateway } else { cluster.gateway.without_paths(&cluster.target) };
+    let endpoints = &mesh.endpoints_through(view, &cluster.target, gateway).value;
 
-    let assignment = if let Some(choice) = choice
-        && let Some(reach) = &mesh.reach(view, &cluster.target, cluster.gateway).value
-    {
+    let assignment = if let Some((choice, reach)) = paths {
         endpoint::of_paths(cluster, &name, endpoints, &reach.paths(choice, cluster.near.as_ref()))
     } else {
         endpoint::assignment(cluster, &name, &endpoints.seen_from(cluster.bridges.as_deref()))
@@ -159,7 +160,7 @@ fn public_listener(mesh: &Mesh, view: &StateView<'_>, inbound: &Inbound) -> Buil
 pub fn build_by_name(mesh: &Mesh, view: &StateView<'_>, spec: &Cluster) -> Built {
     let Some(domains) = view.trust_domains() else { return Built::default() };
     let settings = mesh.settings(view);
-    let endpoints = mesh.endpoints_through(view, &spec.id.target, spec.id.gateway);
+    let endpoints = mesh.endpoints_through(view, &spec.id.target, spec.id.gateway.without_paths(&spec.id.target));
     let seen = endpoints.value.seen_from(spec.id.bridges.as_deref());
     Built::of([cluster::target_by_name(spec, &settings.value.outgoing, domains, &seen)])
 }

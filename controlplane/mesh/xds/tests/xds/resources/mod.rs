@@ -17,6 +17,7 @@ mod laws;
 mod misdirected;
 mod on_demand;
 mod passed_filters;
+mod remote_addresses;
 mod render;
 mod revocations;
 mod revoked;
