@@ -55,6 +55,9 @@ pub(super) struct Introduction {
     /// [`State::is_parting`](weft_state::State::is_parting).
     #[serde(skip_serializing_if = "weft_model::is_default")]
     pub(super) is_parting: bool,
+    /// Whether the servers are behind mesh gateways, of which none is healthy.
+    #[serde(skip_serializing_if = "weft_model::is_default")]
+    pub(super) lacks_gateways: bool,
 }
 
 impl Introduction {

@@ -95,6 +95,7 @@ impl Registry {
 
         let trust_domain = view.ca().map(|ca| ca.value.trust_domain.clone()).unwrap_or_default();
         Ok(Introduction {
+            lacks_gateways: self.config.uses_gateways && datacenter.gateways.is_empty(),
             datacenter,
             has_copy: view.primary_roots().is_some_and(|roots| roots.trust_domain == trust_domain),
             trust_domain,
@@ -139,9 +140,17 @@ impl Registry {
     /// The two datacenters do not fit together, or no leader has answered. The text says what to do.
     pub(super) async fn record(&self, other: &Introduction, adds: bool) -> Result<(), String> {
         let state = self.store.current();
-        let described = &state.as_registered(&other.datacenter.at_level(state.level()));
+        let mut described = state.as_registered(&other.datacenter.at_level(state.level()));
         let others = StateView::new(&state).datacenters();
         let former = others.get(&described.name);
+
+        // Two datacenters whose gateways fail together could otherwise never reach each other again.
+        if other.lacks_gateways
+            && let Some(former) = former
+        {
+            described.gateways.clone_from(&former.gateways);
+        }
+        let described = &described;
 
         // A primary accepts a new secondary if it has no ACLs, is the configured primary, or has issued its join token.
         let is_open = !self.has_acls && (self.config.primary.is_none() || state.place().is_some());
