@@ -61,6 +61,7 @@ struct Measured {
     /// The latest time at which the copy here is known to have had all of these rows.
     in_step_at: Option<Timestamp>,
     revived: usize,
+    trust_domain: String,
 }
 
 impl Link {
@@ -134,6 +135,7 @@ impl Link {
             answered: Some((at, other.primary_index)),
             in_step_at,
             revived: other.revived,
+            trust_domain: other.trust_domain,
         };
         Ok(())
     }
@@ -141,6 +143,11 @@ impl Link {
     /// The number of deleted objects that have come back in the datacenter.
     pub(super) fn revived(&self) -> usize {
         self.measured.lock().revived
+    }
+
+    /// Empty until the datacenter has answered.
+    pub(super) fn trust_domain(&self) -> String {
+        self.measured.lock().trust_domain.clone()
     }
 
     pub(super) fn status(&self) -> DatacenterLink {

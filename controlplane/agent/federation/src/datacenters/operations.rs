@@ -20,7 +20,7 @@ use weft_model::secret::Secret;
 use weft_model::{Datacenter, ServiceName};
 use weft_policy::canary::Observation;
 use weft_settings::{JoinToken, join};
-use weft_state::{FailoverResult, State, secret_hash};
+use weft_state::{FailoverResult, PeeringError, State, secret_hash};
 
 use super::Datacenters;
 use super::registry::is_independent;
@@ -219,9 +219,17 @@ impl Datacenters {
             )));
         }
 
-        if !self.link(primary).is_some_and(|link| link.servers.is_connected()) {
+        let Some(link) = self.link(primary).filter(|link| link.servers.is_connected()) else {
             let why = format!("no server of {primary} can be reached: see `weft datacenter list`");
             return Err(ClusterError::Unavailable(why));
+        };
+
+        // The intentions for that peer would apply to this datacenter's own services.
+        if let Err(PeeringError::TrustDomainTaken { peer, .. }) = state.check_trust_domain_of("", &link.trust_domain())
+        {
+            return Err(ClusterError::Refused(format!(
+                "the peer {peer} belongs to the federation of {primary}: run `weft peering delete --name {peer}` first"
+            )));
         }
 
         let theirs = registry.others().get(primary).map(|other| other.primary.clone()).unwrap_or_default();
