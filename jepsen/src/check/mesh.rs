@@ -1,5 +1,6 @@
 //! Checker C14: whatever an operator does, no allowed call fails and no denied call passes. Each procedure succeeds,
-//! and the clusters converge afterwards. No fault of this workload hits a proxy, so nothing excuses a failed call.
+//! and the clusters converge afterwards. No fault of this workload hits a proxy, so only an outage that the manual
+//! announces for a procedure excuses a failed call.
 
 use std::collections::BTreeMap;
 
@@ -44,18 +45,28 @@ fn is_allowed(call: &Op) -> bool {
     call.input["allowed"] == true
 }
 
-fn is_wrong(call: &Op) -> bool {
-    is_allowed(call) != call.ok().is_some_and(|passed| passed == true)
+fn is_wrong(call: &Op, procedures: &[&Op]) -> bool {
+    if call.ok().is_some_and(|passed| passed == true) {
+        return !is_allowed(call);
+    }
+
+    let excuses = |op: &&Op| {
+        let has_route = op.input.as_array().is_some_and(|routes| routes.iter().any(|route| *route == call.key));
+        op.call() == "outage" && has_route && op.invoke_ns < call.end_ns() && call.invoke_ns < op.end_ns()
+    };
+    is_allowed(call) && !procedures.iter().any(excuses)
 }
 
 /// One finding for each series of wrong calls of a route, with the action that preceded the series.
 fn wrong_calls(calls: &[&Op], procedures: &[&Op]) -> Vec<Finding> {
+    let is_wrong = |call: &Op| is_wrong(call, procedures);
     let series = calls.chunk_by(|a, b| is_wrong(a) == is_wrong(b)).filter(|series| is_wrong(series[0]));
     let finding = |series: &[&Op]| {
         let first = series[0];
         let last = series[series.len() - 1];
-        let action =
-            procedures.iter().rfind(|op| !matches!(op.call(), "save" | "converge") && op.invoke_ns < first.end_ns());
+        let action = procedures
+            .iter()
+            .rfind(|op| !matches!(op.call(), "save" | "converge" | "outage") && op.invoke_ns < first.end_ns());
         let after = action.map(|op| format!(", after {} in {} at {:.1} s", op.call(), op.key, seconds(op)));
         let count = series.len();
         let from = seconds(first);
@@ -119,6 +130,22 @@ mod tests {
         assert_eq!(
             anomalies(&Mesh.check(&script.run(&[]))),
             ["allowed-call-failed", "denied-call-passed", "allowed-call-failed", "procedure-failed", "not-converged"]
+        );
+    }
+
+    #[test]
+    fn an_outage_excuses_only_the_failures_of_its_routes_while_it_lasts() {
+        let mut script = correct();
+        script.ok(10, 20, "mesh.outage", "dc2", json!(["a", "d"]), json!(""));
+        script.fail(11, 12, "mesh.call", "a", json!({"allowed": true}));
+        assert_eq!(Mesh.check(&script.run(&[])), Verdict::True);
+
+        script.fail(13, 14, "mesh.call", "b", json!({"allowed": true}));
+        script.ok(15, 16, "mesh.call", "d", json!({"allowed": false}), json!(true));
+        script.fail(21, 22, "mesh.call", "a", json!({"allowed": true}));
+        assert_eq!(
+            anomalies(&Mesh.check(&script.run(&[]))),
+            ["allowed-call-failed", "denied-call-passed", "allowed-call-failed"]
         );
     }
 

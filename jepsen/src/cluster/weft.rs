@@ -17,9 +17,9 @@ pub struct Weft {
     pub mutant: Option<String>,
     /// The path of the config file that all servers use.
     pub config: PathBuf,
-    /// The file with the join token of `dc2`. With a token, each cluster has its own join secret, and a third cluster
+    /// The folder with the join tokens. With tokens, each cluster has its own join secret, and a third cluster
     /// stays outside the federation.
-    pub join_token: Option<PathBuf>,
+    pub token_dir: Option<PathBuf>,
 }
 
 /// The join secret (`--encrypt`) of the cluster with this number.
@@ -66,7 +66,7 @@ impl System for Weft {
         flag("--advertise", me.advertise.to_string());
         flag("--client", if me.netns.is_some() { Ipv4Addr::UNSPECIFIED } else { me.client }.to_string());
         flag("--dns-port", "-1".to_owned());
-        flag("--encrypt", join_secret(if self.join_token.is_some() { me.datacenter } else { 1 }));
+        flag("--encrypt", join_secret(if self.token_dir.is_some() { me.datacenter } else { 1 }));
         flag("--datacenter", datacenter_name(me.datacenter).to_owned());
         flag("--config-file", self.config.display().to_string());
         if me.founder {
@@ -75,8 +75,9 @@ impl System for Weft {
         for other in peers.members.iter().filter(|other| other.name != me.name) {
             flag("--retry-join", format!("{}:{}", other.advertise, self.peer_port()));
         }
-        if let Some(token) = &self.join_token {
-            if me.datacenter == 2 {
+        if let Some(dir) = &self.token_dir {
+            let token = super::mesh::join_token_file(dir, me.datacenter);
+            if token.exists() {
                 flag("--primary-token", token.display().to_string());
             }
             return args;

@@ -6,7 +6,7 @@ use serde_json::Value;
 /// One line of `nemesis.jsonl`: a fault, and the period in which it was in force.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FaultRecord {
-    /// `F1` to `F29`.
+    /// `F1` to `F30`.
     pub fault: String,
     /// A description of the fault, e.g. `partition: halves`.
     pub what: String,

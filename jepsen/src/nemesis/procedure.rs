@@ -1,4 +1,4 @@
-//! Faults F22 to F27 and F29: an operator rotates, promotes, rebuilds, restores and recovers, also while a cluster is away.
+//! Faults F22 to F27, F29 and F30: an operator runs the procedures of the manual, also while a cluster is away.
 //!
 //! ```text
 //! save snapshots -> kill or cut off a cluster -> actions -> hold -> the cluster returns -> wait for convergence

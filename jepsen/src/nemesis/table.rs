@@ -21,7 +21,9 @@ use super::rot::Rot;
 use super::sidecar::SidecarFault;
 use super::stall::Stall;
 use super::upgrade::Upgrade;
-use crate::cluster::mesh::Action::{self, ForcePromote, Promote, Rebuild, Recover, Restore, Rotate};
+use crate::cluster::mesh::Action::{
+    self, Detach, Establish, ForcePromote, Join, Promote, Rebuild, Recover, Restore, Rotate,
+};
 use crate::cluster::mesh::Role::{Peer, Primary, Secondary};
 use crate::net::Feature;
 
@@ -31,7 +33,7 @@ pub(super) const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// A fault that the nemesis can inject, with its name, its number and its requirements.
 pub struct Row {
     pub name: &'static str,
-    /// `F1` to `F29`. A letter follows if a run must cover each variant of the fault.
+    /// `F1` to `F30`. A letter follows if a run must cover each variant of the fault.
     pub number: &'static str,
     pub fault: &'static dyn Fault,
     pub needs: &'static [Need],
@@ -114,6 +116,10 @@ pub static FAULTS: &[Row] = &[
     row("recover-primary", "F29a", &Fixed(&[Recover(Primary)], None), MESH),
     row("recover-secondary", "F29b", &Fixed(&[Recover(Secondary)], None), MESH),
     row("recover-peer", "F29c", &Fixed(&[Recover(Peer)], None), MESH),
+    row("detach-rejoin", "F30a", &Fixed(&[Detach, Restore(Secondary), Join(Secondary)], None), MESH),
+    row("detach-swap", "F30b", &Fixed(&[Detach, Restore(Primary), Join(Primary)], None), MESH),
+    row("detach-peer-rejoin", "F30c", &Fixed(&[Promote, Detach, Establish, Join(Secondary)], None), MESH),
+    row("detach-peer-swap", "F30d", &Fixed(&[Rotate(Primary), Detach, Establish, Join(Primary)], None), MESH),
 ];
 
 /// The fault with this name.

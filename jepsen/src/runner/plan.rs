@@ -7,7 +7,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use serde_json::json;
 
-use crate::cluster::{Cluster, Consul, Etcd, Setup, System, Weft, mesh};
+use crate::cluster::{Cluster, Consul, Etcd, Setup, System, Weft};
 use crate::history::{Recorder, RunConfig};
 use crate::native::Native;
 use crate::nemesis::Need;
@@ -142,8 +142,8 @@ impl Plan {
                     settings["acl"] = json!({"enabled": true, "default_policy": "allow", "tokens": tokens});
                 }
                 std::fs::write(&config, settings.to_string())?;
-                let join_token = self.scenario.has_mesh().then(|| self.dir.join(mesh::JOIN_TOKEN));
-                Arc::new(Weft { program, mutant: self.mutant.clone(), config, join_token })
+                let token_dir = self.scenario.has_mesh().then(|| self.dir.clone());
+                Arc::new(Weft { program, mutant: self.mutant.clone(), config, token_dir })
             }
             SystemKind::Etcd => Arc::new(Etcd { program, syncs: true }),
             SystemKind::EtcdNoSync => Arc::new(Etcd { program, syncs: false }),

@@ -167,10 +167,10 @@ fn enforced() -> Scenario {
 }
 
 fn recovery() -> Scenario {
-    let what = "calls between two datacenters and a peer while an operator rotates, promotes, rebuilds and restores";
+    let what = "calls between two datacenters and a peer while an operator rotates, promotes, detaches and restores";
     let of_mesh = FAULTS.iter().filter(|row| row.needs.contains(&Need::Mesh)).map(|row| row.name);
     let faults = Vec::from_iter(of_mesh.filter(|name| !LOST_MAJORITY.contains(name)));
-    let mut scenario = Scenario::new("recovery", what, &["mesh"], &faults, 360);
+    let mut scenario = Scenario::new("recovery", what, &["mesh"], &faults, 450);
     scenario.catch_up_seconds = 360;
     // Proxies get their new certificates in the pauses.
     (scenario.servers, scenario.rest_ms) = (1, 3000);

@@ -13,20 +13,20 @@ mod topology;
 pub use operator::{Action, Operator, Role};
 pub use topology::{Instance, PATHS, Route, SITES, Site};
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
 use tokio::task::JoinSet;
 
-use self::commands::{retry, servers, weft};
+use self::commands::{peer, retry, servers, weft, write_join_token};
 use super::programs::{Program, Proxy, application, register};
 use super::servers::Cluster;
 
-/// The file in the run's folder from which the servers of `dc2` read their join token.
-pub const JOIN_TOKEN: &str = "dc2.token";
+/// The file in the run's folder from which the servers of a datacenter read their join token, if it exists.
+pub(super) fn join_token_file(dir: &Path, datacenter: u8) -> PathBuf {
+    dir.join(format!("dc{datacenter}.token"))
+}
 
 /// The running client agents, proxies and applications. Dropping the value ends them.
 pub struct Mesh {
@@ -44,28 +44,18 @@ impl Mesh {
     pub async fn start(cluster: &Arc<Cluster>, envoy: &Path, seed: u64) -> Result<Self> {
         let run = async |site, args: &[&str]| retry(|| weft(cluster, site, args)).await;
         servers(cluster, Site::Dc1).iter().try_for_each(|name| cluster.start(name))?;
-        let token = run(Site::Dc1, &["datacenter", "token", "--for", Site::Dc2.name()]).await?;
-        let token_file = cluster.setup.dir.join(JOIN_TOKEN);
-        std::fs::write(&token_file, token)?;
-        std::fs::set_permissions(&token_file, Permissions::from_mode(0o600))?;
+        write_join_token(cluster, Site::Dc1, Site::Dc2).await?;
         cluster.start_all()?;
 
-        let (acceptor, dialer) = if seed.is_multiple_of(2) { (Site::Peer, Site::Dc1) } else { (Site::Dc1, Site::Peer) };
-        // A failed attempt may use the token up.
-        retry(|| async {
-            let token = weft(cluster, acceptor, &["peering", "generate-token", "--name", dialer.name()]).await?;
-            let establish = ["peering", "establish", "--name", acceptor.name(), "--peering-token", token.trim()];
-            weft(cluster, dialer, &establish).await
-        })
-        .await?;
+        peer(cluster, Site::Dc1, Site::Peer, seed).await?;
         let file = cluster.setup.dir.join("entry.json").display().to_string();
-        for (site, peer) in [(acceptor, dialer), (dialer, acceptor)] {
-            for entry in topology::config_entries(peer) {
+        for site in [Site::Dc1, Site::Peer] {
+            for entry in topology::config_entries() {
                 std::fs::write(&file, entry.to_string())?;
                 run(site, &["config", "write", &file]).await?;
             }
         }
-        let mut operator = Operator::new(Arc::clone(cluster));
+        let mut operator = Operator::new(Arc::clone(cluster), seed);
         operator.converge().await?;
 
         let mut mesh = Self { operator: operator.into(), programs: Vec::new(), applications: JoinSet::new() };

@@ -80,13 +80,15 @@ impl Site {
     }
 }
 
-/// The config entries that export both services to a peer, and allow each service to call the other one.
-pub(super) fn config_entries(peer: Site) -> [Value; 3] {
+/// The config entries that export both services to each possible peer, and allow each service to call the other one.
+pub(super) fn config_entries() -> [Value; 3] {
     let intentions = |source: &str, destination: &str| {
-        let sources = ["", peer.name()].map(|peer| json!({"Name": source, "Peer": peer, "Action": "allow"}));
+        let sources = ["", Dc1.name(), Dc2.name(), Peer.name()]
+            .map(|peer| json!({"Name": source, "Peer": peer, "Action": "allow"}));
         json!({"Kind": "service-intentions", "Name": destination, "Sources": sources})
     };
-    let exports = SERVICES.map(|name| json!({"Name": name, "Consumers": [{"Peer": peer.name()}]}));
+    let exports =
+        SERVICES.map(|name| json!({"Name": name, "Consumers": SITES.map(|peer| json!({"Peer": peer.name()}))}));
     let exports = json!({"Kind": "exported-services", "Name": "default", "Services": exports});
     let [web, db] = SERVICES;
     [intentions(web, db), intentions(db, web), exports]
@@ -130,7 +132,7 @@ impl Instance {
     pub(super) fn registrations(self) -> [Value; 2] {
         let name = self.service_name();
         let port = self.application().port();
-        let upstreams = Route::all().filter(|route| route.source == self).map(Route::registration);
+        let upstreams = Route::all().filter(|route| route.source == self).flat_map(Route::registrations);
         let sidecar = json!({
             "Kind": "connect-proxy",
             "Name": format!("{name}-proxy"),
@@ -174,19 +176,31 @@ impl Route {
         self.source.address(10 * self.destination.site as u16 + self.destination.service)
     }
 
-    fn registration(self) -> Value {
-        let mut upstream = json!({
-            "DestinationName": self.destination.service_name(),
-            "LocalBindAddress": HOST,
-            "LocalBindPort": self.upstream().port(),
-            // A busy machine can exceed the default of one second for other datacenters.
-            "Config": {"connect_timeout_ms": 10_000},
-        });
-        let from = self.source.site;
-        let to = self.destination.site;
-        if from != to {
-            upstream[if from == Peer || to == Peer { "DestinationPeer" } else { "Datacenter" }] = json!(to.name());
+    /// The same for the calls between the two datacenters while they are peers.
+    pub(super) fn upstream_as_peer(self) -> SocketAddr {
+        self.source.address(50 + self.destination.service)
+    }
+
+    fn registrations(self) -> Vec<Value> {
+        let upstream = |address: SocketAddr, field: &str, place: &str| {
+            json!({
+                "DestinationName": self.destination.service_name(),
+                field: place,
+                "LocalBindAddress": HOST,
+                "LocalBindPort": address.port(),
+                // A busy machine can exceed the default of one second for other datacenters.
+                "Config": {"connect_timeout_ms": 10_000},
+            })
+        };
+
+        let to = self.destination.site.name();
+        match (self.source.site, self.destination.site) {
+            (Dc1, Dc1) | (Dc2, Dc2) | (Peer, Peer) => vec![upstream(self.upstream(), "Datacenter", "")],
+            (Peer, _) | (_, Peer) => vec![upstream(self.upstream(), "DestinationPeer", to)],
+            (Dc1, Dc2) | (Dc2, Dc1) => vec![
+                upstream(self.upstream(), "Datacenter", to),
+                upstream(self.upstream_as_peer(), "DestinationPeer", to),
+            ],
         }
-        upstream
     }
 }

@@ -1,6 +1,8 @@
 //! The operator of the mesh: runs the procedures of the manual, verifies their effects, and records each one in the
 //! history for the checker C14.
 
+mod transitions;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,11 +48,19 @@ pub enum Action {
     Restore(Role),
     /// Kill the servers, and continue with `weft operator raft recover`.
     Recover(Role),
+    /// Take the secondary out of the federation. Both datacenters keep the names of their roles until one joins again.
+    Detach,
+    /// Make the two datacenters peers after `Detach`.
+    Establish,
+    /// Make this datacenter the secondary of the other one, after deleting a peering between them.
+    Join(Role),
 }
 
 /// What the operator has done so far, and therefore expects.
 pub struct Operator {
     cluster: Arc<Cluster>,
+    /// Decides whether `dc1` accepts or dials its peer.
+    seed: u64,
     primary: Site,
     secondary: Site,
     /// The number of snapshots that were saved of each cluster.
@@ -64,11 +74,17 @@ pub struct Operator {
     new_roots: Vec<(Site, usize)>,
     /// The ID of the root that the latest rotation must replace, for the primary and the peer.
     replaced_roots: BTreeMap<Role, Value>,
+    /// The number of the first snapshot after the latest join, which has replaced a trust domain.
+    first_valid_snapshot: usize,
+    /// The outage of the calls between the datacenters, while they are no federation.
+    separation: Option<Pending>,
+    are_peers: bool,
 }
 
 impl Operator {
-    pub(super) fn new(cluster: Arc<Cluster>) -> Self {
+    pub(super) fn new(cluster: Arc<Cluster>, seed: u64) -> Self {
         Self {
+            seed,
             cluster,
             primary: Site::Dc1,
             secondary: Site::Dc2,
@@ -77,6 +93,9 @@ impl Operator {
             first_current_snapshot: 0,
             informed: DATACENTERS.into(),
             replaced_roots: BTreeMap::new(),
+            first_valid_snapshot: 0,
+            separation: None,
+            are_peers: false,
         }
     }
 
@@ -100,6 +119,7 @@ impl Operator {
                 is_present(role)
             }
             Action::Promote => is_present(Role::Primary) && is_present(Role::Secondary),
+            Action::Detach | Action::Establish | Action::Join(_) => away.is_none(),
             Action::ForcePromote => !is_present(Role::Primary),
         }
     }
@@ -136,6 +156,9 @@ impl Operator {
             Action::Rotate(role) => self.rotate(role).await,
             Action::Promote => self.promote("promote", &[]).await,
             Action::ForcePromote => self.promote("force-promote", &["--force"]).await,
+            Action::Detach => self.detach(rng).await,
+            Action::Establish => self.establish(rng).await,
+            Action::Join(role) => self.join(role).await,
             Action::Rebuild(role) => {
                 let site = self.site(role);
                 let snapshot = self.draw_snapshot(self.oldest_cross_signed(site), rng)?;
@@ -258,7 +281,11 @@ impl Operator {
     /// The number of the latest snapshot, or as often that of any snapshot from `oldest` on.
     fn draw_snapshot(&self, oldest: usize, rng: &mut StdRng) -> Result<usize> {
         let latest = self.snapshots.checked_sub(1).context("no snapshot was saved")?;
-        Ok(if rng.random() { latest } else { rng.random_range(oldest.min(latest)..=latest) })
+        Ok(if rng.random() {
+            latest
+        } else {
+            rng.random_range(oldest.max(self.first_valid_snapshot).min(latest)..=latest)
+        })
     }
 
     async fn restore(&mut self, role: Role, snapshot: usize) -> Result<String> {
