@@ -81,7 +81,11 @@ pub(super) const ROUTES: &[Route] = &[
         .answers("AclToken")
         .about("Clone a token: create one with the same permissions"),
     Route::act(Delete, "/v1/acl/token/{accessor_id}", AclWrite, AclObjects, task!(token::delete))
-        .params(&[super::REVOKE, super::CLOSE_STREAMS])
+        .params(&[
+            super::REVOKE,
+            super::CLOSE_STREAMS,
+            param("local", Form::Bool, "Do nothing if this datacenter lacks the token, instead of asking the primary."),
+        ])
         .answers("True")
         .about("Delete a token"),
     Route::read("/v1/acl/policies", AclRead, AclObjects, policy::list)

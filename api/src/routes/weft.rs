@@ -140,6 +140,11 @@ pub(super) const ROUTES: &[Route] = &[
             param("wait", Form::Duration, "How long to wait until all proxies refuse the certificates."),
             param("limit", Form::Number, "List only this many of the revoked holders, the newest ones."),
             param("roots", Form::Bool, "Ask only about distrusted roots, which programs without a sidecar refuse too."),
+            param(
+                "local",
+                Form::Bool,
+                "Only list what this datacenter has stored, without asking proxies or other datacenters.",
+            ),
         ])
         .answers("Revocations")
         .about("List the revoked certificates, and who is not known to refuse them"),

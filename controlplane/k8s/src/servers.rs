@@ -118,9 +118,9 @@ impl Servers {
         Ok(lenient::decode(&self.put("/v1/acl/token", token).await?))
     }
 
-    /// Deletes an ACL token if it exists. The end of a pod is no reason to revoke its certificates.
+    /// Deletes a local ACL token if it exists, also without the primary. The end of a pod is no reason to revoke its certificates.
     pub(crate) async fn delete_token(&self, accessor: &str) -> Result<(), Error> {
-        self.delete(&format!("/v1/acl/token/{}?revoke=false", encode(accessor))).await
+        self.delete(&format!("/v1/acl/token/{}?revoke=false&local", encode(accessor))).await
     }
 
     /// Deletes an object if it exists.

@@ -282,6 +282,10 @@ pub(crate) async fn delete(call: ApiCall) -> ApiResult {
         .field("AccessorID"));
     }
 
+    if call.flag("local")? && StateView::new(&*call.caught_up().await?).token(accessor).is_none() {
+        return Ok(Answer::json(true));
+    }
+
     revocation::delete(&call, Deletion::Token(accessor), revocation::wanted(&call, &state)?).await?;
     Ok(Answer::json(true))
 }

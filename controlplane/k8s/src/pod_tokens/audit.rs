@@ -76,7 +76,7 @@ pub(super) async fn revoked(context: &Context) -> Option<BTreeSet<String>> {
         accessor: Option<String>,
     }
 
-    let request = context.servers.get::<Answer>("/v1/weft/ca/revocations?roots");
+    let request = context.servers.get::<Answer>("/v1/weft/ca/revocations?roots&local");
     let answer = timeout(REVOCATIONS_TIMEOUT, request).await.ok()?.ok()?;
     Some(answer.revocations.into_iter().filter_map(|row| row.accessor).collect())
 }

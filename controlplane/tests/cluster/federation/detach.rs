@@ -86,6 +86,15 @@ async fn a_token_that_manages_only_the_secondary_needs_no_primary_and_leaves_wit
     ok(dc2, "PUT", "/v1/acl/policy", &json!({"Name": "dc2", "Rules": "acl = \"write\"", "Datacenters": ["dc2"]})).await;
     let [_, secret] = token(dc2, json!({"Policies": [{"Name": "dc2"}]})).await;
 
+    until(dc2, &format!("/v1/weft/ca/revocations?local&token={secret}"), Value::is_object).await;
+    ok(
+        dc2,
+        "DELETE",
+        &format!("/v1/acl/token/7a3c9f10-2b4d-4e6f-8a1b-3c5d7e9f0a2b?local&token={secret}"),
+        &Value::Null,
+    )
+    .await;
+
     let file = cluster.path().join("dc2.token");
     weft(dc2, &format!("datacenter detach dc2 --drain 0s --management-token-file {}", file.display())).await.unwrap();
     assert_eq!([accepts(dc1, &secret).await, accepts(dc2, &secret).await], [false, true]);

@@ -51,7 +51,10 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
     // Only the primary can speak for all datacenters. Without it, a secondary reports on its own proxies.
     let state = call.caught_up().await?;
     let mut answer = Revocations::default();
-    if let Some(obstacle) = obstacle_to_primary(&call, &state, duration).await? {
+    let is_local = call.flag("local")?;
+    if is_local {
+        answer.not_known.push("the proxies and the other datacenters: they were not asked".to_owned());
+    } else if let Some(obstacle) = obstacle_to_primary(&call, &state, duration).await? {
         answer.not_known.push(format!("the other datacenters: {obstacle}"));
     } else {
         call.require_primary()?;
@@ -62,6 +65,9 @@ pub(crate) async fn list(call: ApiCall) -> ApiResult {
         answer.revocations.push(RevocationRow { holder, accessor_id, subject, services, until: rfc3339(until) });
     }
     answer.keep_connections = state.revocations_keeping_connections();
+    if is_local {
+        return Ok(Answer::json(answer));
+    }
 
     let list_id = revocations_id(state.revocation_list(Revocation::COUNT_MAX).keys());
     let has_revocations = list_id.is_some();
