@@ -191,6 +191,9 @@ pub const GATEWAY_PATHS: u32 = VERSION_0_5;
 /// The feature level from which a secondary can leave its federation with a trust domain of its own.
 pub const DETACHMENT: u32 = VERSION_0_5;
 
+/// The feature level from which `weft k8s link` can link two Kubernetes clusters.
+pub const LINKED_CLUSTERS: u32 = VERSION_0_5;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -419,6 +422,18 @@ pub const FEATURES: &[Feature] = &[
         level: DETACHMENT,
         name: "detached datacenters",
         is_written_by: |command| matches!(command, Command::Federation(op) if matches!(**op, FederationOp::Detach(_))),
+    },
+    Feature {
+        level: LINKED_CLUSTERS,
+        name: "standby backends",
+        is_written_by: |command| {
+            fn has_standbys(entry: &ConfigEntry) -> bool {
+                entry.kind() == Kind::ServiceResolver && entry.level() >= LINKED_CLUSTERS
+            }
+
+            writes_entry(command, has_standbys)
+                || copies(command, |row| matches!(row, Row::Entry(entry) if has_standbys(&entry.value)))
+        },
     },
 ];
 

@@ -2,7 +2,7 @@
 //! identity, intentions and statistics stay those of the service.
 //!
 //! The targets share the calls by their numbers of healthy endpoints. They also fail over to each other, because a proxy
-//! learns that a target has lost its last endpoint before it gets the new shares.
+//! learns that a target has lost its last endpoint before it gets the new shares. Standbys in other datacenters come last.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +27,9 @@ pub(crate) fn of_port(
     // Clusters of another protocol get other names, so that the former ones serve until the listener has changed.
     let pool = format!("{}:{} {}", resolver.name, port.port, port.protocol);
     let is_http = protocol.is_http();
-    let routing = Pool { view, datacenter, resolver, name: pool, backends: &port.backends, is_http }.routing()?;
+    let routing =
+        Pool { view, datacenter, resolver, name: pool, backends: &port.backends, is_http, has_standby: false }
+            .routing()?;
     let mut routing = expanded(view, routing, is_http);
     for forward in routing.forwards() {
         forward.timeouts.request_ms =
@@ -47,7 +49,11 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
         let name = resolver.name.clone();
         let backends = &resolver.backends[..];
         // Routes of several owners share a routing, so only those to this target fail: it has no instances of its own.
-        let Ok(mut pooled) = (Pool { view, datacenter, resolver, name, backends, is_http }).routing() else { continue };
+        let Ok(mut pooled) =
+            (Pool { view, datacenter, resolver, name, backends, is_http, has_standby: false }).routing()
+        else {
+            continue;
+        };
         let Some(forward) = pooled.forwards().last().cloned() else { continue };
         let legs = forward.legs.clone();
         replacements.insert(target.clone(), Replacement { legs, targets: pooled.targets, settings: Some(forward) });
@@ -163,11 +169,42 @@ struct Pool<'a> {
     name: String,
     backends: &'a [Backend],
     is_http: bool,
+    has_standby: bool,
 }
 
 impl Pool<'_> {
-    /// The routes are those of the first backend. Where they lead to its instances, they lead to all backends.
+    /// The backends of the first datacenter in the list share the calls, and fail over to the others in their order.
     fn routing(&self) -> Result<Routing, ChainError> {
+        let Some(first) = self.backends.first() else { return self.shared_routing() };
+        let datacenter = self.datacenter_of(first);
+        let is_active =
+            |backend: &&Backend| backend.standby == first.standby && self.datacenter_of(backend) == datacenter;
+        let (active, standbys) = self.backends.split_at(self.backends.iter().take_while(is_active).count());
+
+        let name = self.name.clone();
+        let pool = Pool { datacenter: &datacenter, backends: active, name, has_standby: !standbys.is_empty(), ..*self };
+        let mut routing = pool.shared_routing()?;
+
+        for standby in standbys {
+            let datacenter = &self.datacenter_of(standby);
+            let pool = Pool { datacenter, backends: &[], name: self.name.clone(), ..*self };
+            for (target, destination) in &mut routing.targets {
+                let Some(selection) = &target.selection else { continue };
+                // The subset of a route also applies to the standby, but that of a backend does not.
+                let subset = if target.subset == selection.backend.service_subset { "" } else { &target.subset };
+                let remote = pool.compile(standby, subset, Overrides::only_resolver())?;
+                destination.failover.extend(remote.targets.into_iter().map(|(target, to)| (target, to.policy)));
+            }
+        }
+        Ok(routing)
+    }
+
+    fn datacenter_of(&self, backend: &Backend) -> Datacenter {
+        if backend.standby { backend.datacenter.as_str().into() } else { self.datacenter.clone() }
+    }
+
+    /// The routes are those of the first backend. Where they lead to its instances, they lead to all backends.
+    fn shared_routing(&self) -> Result<Routing, ChainError> {
         let empty_backend = Backend::default();
         let (first, others) = self.backends.split_first().unwrap_or((&empty_backend, &[]));
         let overrides = match (first.start_at.as_str(), self.is_http) {
@@ -236,8 +273,12 @@ impl Pool<'_> {
             let mut candidates = std::iter::once(backend).chain(self.backends);
             let selected =
                 if is_local { candidates.find(|candidate| self.service(candidate) == target.service) } else { None };
-            let selection =
-                selected.map(|backend| Selection { pool: self.name.clone(), backend: backend.clone(), client: None });
+            let selection = selected.map(|backend| Selection {
+                pool: self.name.clone(),
+                backend: backend.clone(),
+                client: None,
+                has_standby: self.has_standby,
+            });
             let port = selected.unwrap_or(backend).port_name.clone();
             Target { port, selection: selection.map(Arc::new), ..target.clone() }
         }))

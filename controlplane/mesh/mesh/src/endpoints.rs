@@ -360,7 +360,10 @@ pub(crate) fn behind_gateways(view: &StateView<'_>, origin: &Origin, target: &Ta
 }
 
 fn has_failover(view: &StateView<'_>, target: &Target) -> bool {
-    view.document::<ServiceResolver>(target.service.as_str()).is_some_and(|resolver| !resolver.failover.is_empty())
+    target.selection.as_ref().is_some_and(|selection| selection.has_standby)
+        || view
+            .document::<ServiceResolver>(target.service.as_str())
+            .is_some_and(|resolver| !resolver.failover.is_empty())
 }
 
 /// The first datacenter on the way to `target` that needs a healthy mesh gateway and has none.

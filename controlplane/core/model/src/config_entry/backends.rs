@@ -54,9 +54,12 @@ pub struct Backend {
     /// With a service: if not empty, only the instances with these addresses.
     #[serde(skip_serializing_if = "is_default")]
     pub endpoints: Vec<BackendEndpoint>,
-    /// The only datacenter whose proxies can reach endpoints without a sidecar; empty: all.
+    /// The datacenter of a standby, or the only one whose proxies can reach endpoints without a sidecar; empty: all.
     #[serde(skip_serializing_if = "is_default")]
     pub datacenter: String,
+    /// Whether the backend is in another datacenter, and gets calls only while no earlier backend has a healthy instance.
+    #[serde(skip_serializing_if = "is_default")]
+    pub standby: bool,
     /// Also sends calls to instances with failing checks.
     #[serde(skip_serializing_if = "is_default")]
     pub include_unhealthy: bool,
@@ -130,6 +133,12 @@ pub(super) fn validate(place: &str, backends: &[Backend], faults: &mut Faults) {
         }
         if backend.service.is_empty() && !backend.endpoints.is_empty() && backend.port == 0 {
             faults.add(path("Port"), "is required for Endpoints without a Service");
+        }
+        if backend.standby && (backend.service.is_empty() || crate::Datacenter::parse(datacenter).is_err()) {
+            faults.add(path("Standby"), "needs a Service and a Datacenter");
+        }
+        if !backend.standby && position > 0 && backends[position - 1].standby {
+            faults.add(format!("{place}[{position}]"), "must come before the standbys");
         }
         if let Some(wrong) = backend.endpoints.iter().find(|endpoint| endpoint.address.parse::<IpAddr>().is_err()) {
             faults.add(path("Endpoints"), format!("Address must be an IP address, not {:?}", wrong.address));

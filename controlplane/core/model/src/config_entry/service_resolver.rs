@@ -10,7 +10,7 @@ use super::load_balancer::LoadBalancer;
 use super::shared::{is_default, validate_name, validate_partition};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::{BACKENDS, ENTRY_ADDITIONS};
+use crate::feature::{BACKENDS, ENTRY_ADDITIONS, LINKED_CLUSTERS};
 use crate::filter;
 use crate::string_enum::string_enum;
 use crate::time::{GoDuration, Timeout};
@@ -187,7 +187,9 @@ impl Entry for ServiceResolver {
     }
 
     fn level(&self) -> u32 {
-        let levels = [(self.has_backends(), BACKENDS), (self.has_additions(), ENTRY_ADDITIONS)];
+        let has_standbys = self.all_backends().any(|backend| backend.standby);
+        let levels =
+            [(has_standbys, LINKED_CLUSTERS), (self.has_backends(), BACKENDS), (self.has_additions(), ENTRY_ADDITIONS)];
         levels.into_iter().find_map(|(applies, level)| applies.then_some(level)).unwrap_or(0)
     }
 
@@ -209,8 +211,7 @@ impl Entry for ServiceResolver {
             services.push(failover.service.as_str());
         }
 
-        let port_backends = self.ports.iter().flat_map(|port| &port.backends);
-        services.extend(self.backends.iter().chain(port_backends).map(|backend| backend.service.as_str()));
+        services.extend(self.all_backends().map(|backend| backend.service.as_str()));
         services
     }
 }
@@ -229,6 +230,10 @@ impl ServiceResolver {
     #[must_use]
     pub fn has_backends(&self) -> bool {
         !self.backends.is_empty() || !self.ports.is_empty()
+    }
+
+    fn all_backends(&self) -> impl Iterator<Item = &Backend> {
+        self.backends.iter().chain(self.ports.iter().flat_map(|port| &port.backends))
     }
 
     /// Whether the service has this subset. An empty name means all instances and always exists.

@@ -100,6 +100,8 @@ pub struct Selection {
     pub backend: Backend,
     /// The calling sidecar, if the endpoints depend on it.
     pub client: Option<Client>,
+    /// Whether another datacenter takes the calls while the backend has no healthy instance.
+    pub has_standby: bool,
 }
 
 /// The place of a calling sidecar.

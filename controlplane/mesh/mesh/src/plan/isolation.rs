@@ -180,7 +180,12 @@ fn refusal(mesh: &Mesh, view: &StateView<'_>, from: &ServiceName, to: &ServiceNa
 }
 
 fn without_endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target) -> Target {
-    let selection = Some(Arc::new(Selection { pool: ISOLATED.to_owned(), backend: Backend::default(), client: None }));
+    let selection = Some(Arc::new(Selection {
+        pool: ISOLATED.to_owned(),
+        backend: Backend::default(),
+        client: None,
+        has_standby: false,
+    }));
     let service = target.service.clone();
     let datacenter = mesh.scope().datacenter.clone();
     Target { service, datacenter, selection, ..Target::default() }.named_in(view)

@@ -258,6 +258,12 @@ impl<'a> Planner<'a> {
             return false;
         }
 
+        // Each Service of a linked cluster is a standby here, even one that nobody calls, or that is scaled to zero.
+        let is_standby = target.selection.as_ref().is_some_and(|selection| selection.backend.standby);
+        if is_standby && !endpoints::count(self.view, &self.mesh.scope().datacenter, target).takes_calls() {
+            return false;
+        }
+
         let endpoints = |id: &ClusterId| self.mesh.endpoints_through(self.view, &id.target, id.gateway);
         let has_endpoints = |id: &ClusterId| !endpoints(id).value.seen_from(id.bridges.as_deref()).is_empty();
 
