@@ -5,6 +5,7 @@
 //! therefore belongs to a [`Feature`], and is not written before the cluster has reached the feature's level. The
 //! leader raises the level to the highest one that every server has reported. All features of a release share one level.
 
+use crate::acl::Template;
 use crate::acl::{AclOp, Policy, Rules};
 use crate::catalog::{Proxy, Service};
 use crate::config_entry::{
@@ -336,7 +337,7 @@ pub const FEATURES: &[Feature] = &[
     Feature {
         level: VERSION_0_3,
         name: "the templated policy weft/tap",
-        is_written_by: |command| matches!(command, Command::Acl(op) if op.has_tap()),
+        is_written_by: |command| matches!(command, Command::Acl(op) if op.has_template(Template::Tap)),
     },
     Feature {
         level: TRAFFIC_FIELDS,
@@ -434,6 +435,11 @@ pub const FEATURES: &[Feature] = &[
             writes_entry(command, has_standbys)
                 || copies(command, |row| matches!(row, Row::Entry(entry) if has_standbys(&entry.value)))
         },
+    },
+    Feature {
+        level: LINKED_CLUSTERS,
+        name: "the templated policy weft/kubernetes-viewer",
+        is_written_by: |command| matches!(command, Command::Acl(op) if op.has_template(Template::KubernetesViewer)),
     },
 ];
 

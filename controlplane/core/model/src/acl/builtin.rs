@@ -18,6 +18,8 @@ pub enum Template {
     Proxy,
     /// weft's own: lets its token tap the services that it may read.
     Tap,
+    /// weft's own: reads the namespace of Kubernetes that is named as `CLUSTER_DATACENTER_NAMESPACE`.
+    KubernetesViewer,
 }
 
 impl Template {
@@ -37,19 +39,23 @@ impl Template {
             Self::Service => "builtin/service",
             Self::Proxy => "weft/proxy",
             Self::Tap => "weft/tap",
+            Self::KubernetesViewer => "weft/kubernetes-viewer",
         }
     }
 
     /// Parses a templated policy's name in Consul's API, such as `builtin/service`.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().chain([Self::Proxy, Self::Tap]).find(|template| template.as_str() == text)
+        Self::ALL
+            .into_iter()
+            .chain([Self::Proxy, Self::Tap, Self::KubernetesViewer])
+            .find(|template| template.as_str() == text)
     }
 
     /// Whether the templated policy needs the name of a service or node.
     #[must_use]
     pub const fn needs_name(self) -> bool {
-        matches!(self, Self::ApiGateway | Self::Node | Self::Service)
+        matches!(self, Self::ApiGateway | Self::Node | Self::Service | Self::KubernetesViewer)
     }
 
     /// The templated policy's description in API responses.
@@ -64,6 +70,7 @@ impl Template {
             Self::Service => "Lets a service and its sidecar proxy register, and discover other services",
             Self::Proxy => "Limits a token to what the proxy of a registered service needs",
             Self::Tap => "Lets a token tap the services that it may read",
+            Self::KubernetesViewer => "Lets a token read the services of one namespace in a Kubernetes cluster",
         }
     }
 
@@ -76,6 +83,7 @@ impl Template {
             Self::Node => node_identity(name),
             Self::Proxy => Rules { is_for_proxy: true, ..Rules::default() },
             Self::Tap => Rules { may_tap: true, ..Rules::default() },
+            Self::KubernetesViewer => kubernetes_viewer(name),
             Self::Dns => {
                 prefixes(&[(NamedResource::Node, Read), (NamedResource::Service, Read), (NamedResource::Query, Read)])
             }
@@ -124,6 +132,18 @@ fn of_service(service: &str, suffixes: &[&str]) -> Rules {
 pub fn node_identity(node: &str) -> Rules {
     let mut rules = prefixes(&[(NamedResource::Service, Read)]);
     rules.set(NamedResource::Node, node, false, rule(Write));
+    rules
+}
+
+/// Read access to the cluster's nodes, to the namespace's services, and to the resolvers of its Kubernetes Services.
+fn kubernetes_viewer(name: &str) -> Rules {
+    let mut rules = Rules::default();
+    let Some(((cluster, _), (_, namespace))) = name.split_once('_').zip(name.rsplit_once('_')) else { return rules };
+
+    let services = Rule { policy: Read, intentions: Some(Read) };
+    rules.set(NamedResource::Node, &format!("{cluster}-node-"), true, rule(Read));
+    rules.set(NamedResource::Service, &format!("{name}_"), true, services);
+    rules.within(namespace).set(NamedResource::Service, "", true, services);
     rules
 }
 

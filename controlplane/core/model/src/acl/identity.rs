@@ -52,8 +52,8 @@ pub struct Identities {
 }
 
 impl Identities {
-    pub(crate) fn has_tap(&self) -> bool {
-        self.templates.iter().any(|policy| policy.template == Template::Tap.as_str())
+    pub(crate) fn has_template(&self, template: Template) -> bool {
+        self.templates.iter().any(|policy| policy.template == template.as_str())
     }
 
     /// Whether an identity is that of a service outside the namespace `default`, or `weft/proxy`, which has the same
@@ -62,8 +62,7 @@ impl Identities {
         let named =
             self.templates.iter().filter(|policy| Template::parse(&policy.template).is_some_and(Template::needs_name));
         let mut names = self.services.iter().map(|identity| &identity.service).chain(named.map(|policy| &policy.name));
-        names.any(|name| name.contains('/') && is_service_identity(name))
-            || self.templates.iter().any(|policy| policy.template == Template::Proxy.as_str())
+        names.any(|name| name.contains('/') && is_service_identity(name)) || self.has_template(Template::Proxy)
     }
 
     /// Checks the service identities, node identities and templated policies. `owner` names their owner in error texts,
@@ -167,7 +166,11 @@ impl TemplatedPolicy {
         let Some(template) = Template::parse(&self.template) else {
             return Err(IdentityError::UnknownTemplate { template: self.template.clone() });
         };
-        let is_valid = if template == Template::Node { is_identity_name } else { is_service_identity };
+        let is_valid = if matches!(template, Template::Node | Template::KubernetesViewer) {
+            is_identity_name
+        } else {
+            is_service_identity
+        };
         match (template.needs_name(), self.name.is_empty()) {
             (true, true) => Err(IdentityError::MissingVariable { template: self.template.clone() }),
             (true, false) if !is_valid(&self.name) => {

@@ -73,10 +73,10 @@ impl AclOp {
                 if Rules::parse(&policy.rules).is_ok_and(|rules| rules.has_namespaces()))
     }
 
-    /// Whether the operation writes the templated policy `weft/tap`.
-    pub(crate) fn has_tap(&self) -> bool {
-        matches!(self, Self::TokenSet { token, .. } if token.identities.has_tap())
-            || matches!(self, Self::RoleSet { role, .. } if role.identities.has_tap())
+    /// Whether the operation writes this templated policy.
+    pub(crate) fn has_template(&self, template: super::Template) -> bool {
+        matches!(self, Self::TokenSet { token, .. } if token.identities.has_template(template))
+            || matches!(self, Self::RoleSet { role, .. } if role.identities.has_template(template))
     }
 
     /// Whether the operation writes an `oidc` auth method, or the person of a token.
