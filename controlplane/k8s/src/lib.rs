@@ -23,6 +23,7 @@ mod config;
 mod controller;
 mod endpoints;
 mod enrolment;
+mod federation;
 mod gateway_api;
 #[cfg(test)]
 mod generated;

@@ -12,6 +12,12 @@ pub(crate) const ON_NODE: &str = "node";
 pub(crate) const GATEWAY_LABEL: &str = "weft.internal/gateway";
 /// The label of a Service that was copied from the catalog. Its value is the name of the cluster.
 pub(crate) const SYNCED_LABEL: &str = "weft.internal/synced";
+/// The label of a Service that stands for one of a linked cluster. Its value is the name of this cluster.
+pub(crate) const REMOTE_LABEL: &str = "weft.internal/remote";
+/// The annotation of a Service with the datacenters that take its calls while it has no ready pod.
+pub(crate) const FAILOVER_ANNOTATION: &str = "weft.internal/failover";
+/// The annotation of an IngressClass with the name of its gateway, which must differ between linked clusters.
+pub(crate) const GATEWAY_NAME_ANNOTATION: &str = "weft.internal/gateway-name";
 /// The annotation of a namespace that lists the names of the services that the namespace may use.
 pub(crate) const SERVICES_ANNOTATION: &str = "weft.internal/services";
 /// The label of a namespace that chooses its namespace in the mesh, and the annotation of the pods outside `default`.
@@ -32,7 +38,16 @@ pub(crate) const MANAGER: &str = "weft-controller";
 /// The key of `Meta` that names the cluster which owns a node or a config entry.
 pub(crate) const CLUSTER_META: &str = weft_model::txn::KUBERNETES_OWNER;
 pub(crate) const SOURCE_META: &str = weft_model::txn::KUBERNETES_SOURCE;
-/// The key of `Meta` with a digest of an instance's registration.
+/// The key of `Meta` that marks the config entries of a linked cluster. Its value lists the other clusters that need the entry.
+pub(crate) const SHARED_META: &str = "weft-k8s-shared-with";
+/// The key of `Meta` that lists the ports of a linked `service-defaults` whose protocols come from Services. With the suffix
+/// `-OWNER`, it has the protocols that the Services of an heir declare.
+pub(crate) const DERIVED_META: &str = "weft-k8s-derived";
+/// The key of `Meta` with the namespace for which a linked cluster has added a source that allows all calls.
+pub(crate) const OPENED_META: &str = "weft-k8s-opened";
+/// The key of `Meta` that marks the resolver of a Service which linked clusters may call.
+pub(crate) const OFFERED_META: &str = "weft-k8s-offered";
+/// The key of `Meta` with a digest of an instance's registration, or of a linked cluster's resource.
 pub(crate) const DIGEST_META: &str = "weft-k8s-digest";
 /// The key of `Meta` with the UID of an instance's pod.
 pub(crate) const POD_UID_META: &str = "pod-uid";

@@ -1,5 +1,7 @@
 //! What a namespace allows while its applications move into the mesh: callers without TLS, and calls without an intention. No IO.
 
+use std::collections::BTreeMap;
+
 use serde_json::json;
 use weft_model::config_entry::Kind;
 use weft_model::names::namespace::{ALL, DEFAULT, join, split};
@@ -8,12 +10,17 @@ use weft_model::settings::{ALLOW_BY_DEFAULT, ALLOW_PLAIN_TEXT, Setting};
 use crate::cluster::Cluster;
 use crate::config::entries::{Entries, WantedEntry};
 use crate::config::fields::{IntentionSource, intention_sources};
+use crate::config::resources::source;
 use crate::kubernetes::Object;
 use crate::kubernetes::resource::NAMESPACE;
 use crate::lenient::{self, WithJson};
+use crate::names::OPENED_META;
 use crate::owners::mirroring::{Mirroring, mirror};
 use crate::report::Problem;
 use crate::settings::Settings;
+
+/// Precedes the name of the namespace in the source of an entry from [`close_in_linked_clusters`].
+const CLOSED_SOURCE: &str = "the default deny of ";
 
 /// An annotation of a namespace, with its open and its closed value.
 #[derive(Clone, Copy, Debug)]
@@ -68,6 +75,10 @@ pub fn default_rule(service: &str) -> String {
 /// Returns a problem where that fails, and for each invalid annotation about plain text or the default policy.
 pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
+    let closed_elsewhere: BTreeMap<_, _> = entries
+        .all_linked()
+        .filter_map(|entry| Some((entry.source.strip_prefix(CLOSED_SOURCE)?, entry.datacenter())))
+        .collect();
     // Computed only if a namespace needs it.
     let mut services_in_default = None;
     for namespace in cluster.namespaces.values().filter(|namespace| settings.is_in_mesh(namespace)) {
@@ -80,6 +91,18 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             }
         }
         if !allows_by_default(settings, namespace) {
+            if settings.is_linked {
+                problems.extend(close_in_linked_clusters(settings, namespace, entries));
+            }
+            continue;
+        }
+        if let Some(datacenter) = closed_elsewhere.get(namespace.name()) {
+            entries.withdrawn.insert(source(&NAMESPACE, namespace));
+            if namespace.name() != settings.namespace {
+                let annotation = Opening::DEFAULT_ALLOW.annotation;
+                let why = format!("calls need an intention, as in {datacenter}: add the annotation {annotation}: deny");
+                problems.push(Problem::of(NAMESPACE, namespace, why));
+            }
             continue;
         }
 
@@ -93,7 +116,7 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
             mirrored => vec![join(mirrored, "*")],
         };
         for destination in destinations {
-            if let Err(why) = allow(namespace, destination, entries) {
+            if let Err(why) = allow(settings, namespace, destination, entries) {
                 problems.push(Problem::of(NAMESPACE, namespace, format!("calls are not allowed by default: {why}")));
             }
         }
@@ -101,9 +124,27 @@ pub(crate) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries
     problems
 }
 
+/// Linked clusters share their intentions, so an entry without settings tells the others not to open the namespace.
+fn close_in_linked_clusters(settings: &Settings, namespace: &Object, entries: &mut Entries<'_>) -> Option<Problem> {
+    entries.withdrawn.insert(source(&NAMESPACE, namespace));
+
+    let key = (Kind::ServiceDefaults, format!("{}_{}", settings.owner(), namespace.name()));
+    let fields = json!({"Meta": {"weft-lint-ignore": "unknown-service"}});
+    entries.wanted.insert(key, WantedEntry { source: format!("{CLOSED_SOURCE}{}", namespace.name()), fields });
+
+    // The entry of a resource has other rules too, so only its own cluster can close it.
+    let open = entries.all_linked().find(|entry| !entry.is_derived() && entry.opened == namespace.name())?;
+    let why = format!(
+        "calls are still allowed by default through the {} in {}: apply that resource here, or delete its config entry",
+        open.source,
+        open.datacenter()
+    );
+    Some(Problem::of(NAMESPACE, namespace, why))
+}
+
 /// Makes the intentions for the destination `name` allow all local callers for which neither they nor the wildcard
 /// intentions have a rule. Fails if the entry is stored, and the controller may not change it.
-fn allow(namespace: &Object, name: String, entries: &mut Entries<'_>) -> Result<(), String> {
+fn allow(settings: &Settings, namespace: &Object, name: String, entries: &mut Entries<'_>) -> Result<(), String> {
     // The entry takes precedence over those with wider destinations, so it repeats their decisions.
     let mut layers = Vec::new();
     if split(&name).0 == DEFAULT {
@@ -113,11 +154,20 @@ fn allow(namespace: &Object, name: String, entries: &mut Entries<'_>) -> Result<
     layers.push(lenient::decode(&json!([{"Name": ALL, "Action": "allow"}])));
 
     let key = (Kind::ServiceIntentions, name);
+    if let Some(linked) = entries.linked(&key) {
+        if linked.is_derived() {
+            entries.need(&key);
+        }
+        return Ok(());
+    }
     if !entries.wanted.contains_key(&key) {
         entries.check_free(&key)?;
     }
-    let new = || WantedEntry { source: format!("Namespace {}", namespace.name()), fields: json!({}) };
+    let new = || WantedEntry { source: source(&NAMESPACE, namespace), fields: json!({}) };
     let fields = &mut entries.wanted.entry(key).or_insert_with(new).fields;
+    if settings.is_linked {
+        fields["Meta"][OPENED_META] = json!(namespace.name());
+    }
 
     // Each layer adds the local callers that the entry and the narrower layers have not decided.
     let mut sources = intention_sources(fields);

@@ -21,6 +21,9 @@ pub struct Settings {
     /// The name that tells this cluster from others in the datacenter.
     pub(crate) cluster: String,
     pub(crate) datacenter: String,
+    /// Whether the controller cooperates with those of the other clusters in its federation.
+    #[serde(default)]
+    pub(crate) is_linked: bool,
     pub(crate) image: String,
     pub(crate) envoy_image: String,
     pub(crate) image_pull_policy: Option<String>,

@@ -54,11 +54,14 @@ global:
     manageSystemACLs: true
     bootstrapToken:
       # A Secret with a management token, instead of a generated one. Required with external servers, and in a secondary
-      # datacenter.
+      # datacenter without global.federation.enabled.
       secretName: null
       # The key within that Secret.
       secretKey: token
   federation:
+    # Prepares the cluster for "weft k8s link", which sets this value. Servers and pods then reach other datacenters through
+    # mesh gateways, and the controller creates a Service for each one of the linked clusters.
+    enabled: false
     joinToken:
       # A Secret with a token from "weft datacenter token", which makes the servers a secondary datacenter.
       secretName: null

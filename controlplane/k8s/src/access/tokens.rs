@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use http::StatusCode;
-use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -16,6 +15,7 @@ use weft_model::settings::KUBECONFIG_ACCESS;
 use super::{KEYS, SECRETS, api_path};
 use crate::cluster::Cluster;
 use crate::controller::Context;
+use crate::federation::is_linked_secondary;
 use crate::http::{Error, unless};
 use crate::kubernetes::resource::{NAMESPACE, SECRET};
 use crate::kubernetes::{Key, Kubernetes, Object};
@@ -28,6 +28,16 @@ use crate::settings::Settings;
 const RENEWAL: Duration = Duration::from_secs(3600);
 const LIFETIME: &str = "90m";
 const PAUSE: Duration = Duration::from_secs(30);
+/// Joining a federation replaces all policies.
+const LINKED_PAUSE: Duration = Duration::from_secs(5);
+
+/// The tokens that a namespace has.
+struct Written {
+    namespace_uid: String,
+    /// Empty for tokens with the templated policy.
+    policy_id: String,
+    at: Instant,
+}
 
 /// Runs the loop. Returns when the watches have ended.
 pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>) {
@@ -44,7 +54,8 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
             continue;
         }
         retries.succeeded();
-        if timeout(PAUSE, cluster.wait_for(|now| now.differs(&seen, [&NAMESPACE])))
+        let pause = if settings.is_linked { LINKED_PAUSE } else { PAUSE };
+        if timeout(pause, cluster.wait_for(|now| now.differs(&seen, [&NAMESPACE])))
             .await
             .is_ok_and(|changed| changed.is_err())
         {
@@ -56,8 +67,8 @@ pub(crate) async fn run(context: Context, mut cluster: watch::Receiver<Cluster>)
 /// Gives the installation's namespace, and each one with a mesh namespace of its own, an ACL policy and Secrets with
 /// tokens for its users. Deletes the policies and Secrets of namespaces that no longer qualify.
 ///
-/// `written` records when each namespace, by UID, last got tokens. It gets new ones after `RENEWAL`.
-async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<String, Instant>) -> Result<(), Error> {
+/// A linked secondary cannot write policies. It has that of its own namespace from the link, and otherwise uses a template.
+async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<String, Written>) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, reporter, .. } = context;
     let is_wanted = |namespace: &&std::sync::Arc<Object>| {
         settings.get(&KUBECONFIG_ACCESS)
@@ -68,35 +79,48 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
     let wanted: Vec<_> = cluster.namespaces.values().filter(is_wanted).collect();
     let names: BTreeSet<_> = wanted.iter().map(|namespace| namespace.name()).collect();
 
-    let prefix = format!("{}_view-", settings.owner());
+    let is_secondary = is_linked_secondary(servers, settings).await?;
+    let prefix = policy_name(settings, "");
     let listed: Vec<AclPolicy> = servers.get_lenient("/v1/acl/policies").await?;
     // The IDs of the stored policies, by namespace.
     let policies: BTreeMap<_, _> =
         listed.iter().filter_map(|policy| Some((policy.name.strip_prefix(&prefix)?, &policy.id))).collect();
     for (namespace, id) in policies.iter().filter(|(namespace, _)| !names.contains(*namespace)) {
         delete_secrets(kubernetes, namespace).await?;
-        servers.delete(&format!("/v1/acl/policy/{id}")).await?;
+        if !is_secondary {
+            servers.delete(&format!("/v1/acl/policy/{id}")).await?;
+        }
+    }
+    for namespace in written.keys().filter(|namespace| !names.contains(namespace.as_str())) {
+        delete_secrets(kubernetes, namespace).await?;
     }
 
-    written.retain(|_, at| at.elapsed() < RENEWAL);
+    written.retain(|namespace, tokens| names.contains(namespace.as_str()) && tokens.at.elapsed() < RENEWAL);
     let mut problems = Vec::new();
     for namespace in wanted {
-        let id = policies.get(namespace.name());
-        if id.is_some() && written.contains_key(namespace.uid()) {
+        let name = namespace.name();
+        let mut policy_id = policies.get(name).map(ToString::to_string).unwrap_or_default();
+        if written
+            .get(name)
+            .is_some_and(|tokens| tokens.namespace_uid == namespace.uid() && tokens.policy_id == policy_id)
+        {
             continue;
         }
 
-        let name = format!("{prefix}{}", namespace.name());
-        let policy = json!({"Name": name, "Rules": rules(settings, namespace.name())});
-        servers
-            .put::<IgnoredAny>(&id.map_or("/v1/acl/policy".to_owned(), |id| format!("/v1/acl/policy/{id}")), &policy)
-            .await?;
+        if !is_secondary {
+            let path = format!("/v1/acl/policy/{policy_id}");
+            policy_id = servers.put::<AclPolicy>(path.trim_end_matches('/'), &policy(settings, name)).await?.id;
+        }
+
+        // Whoever may view the whole mesh in the primary also sees the linked clusters.
+        let is_global = settings.is_linked && !is_secondary && name == settings.namespace;
         // A quota or a webhook of one namespace must not stop the others.
-        match write_secrets(context, namespace.name(), &name).await {
+        match write_secrets(context, name, &policy_id, is_global).await {
             Err(error) if error.is_refusal() => problems.push(Problem::of(NAMESPACE, namespace, error)),
             Err(error) => return Err(error),
             Ok(()) => {
-                written.insert(namespace.uid().to_owned(), Instant::now());
+                let tokens = Written { namespace_uid: namespace.uid().to_owned(), policy_id, at: Instant::now() };
+                written.insert(name.to_owned(), tokens);
             }
         }
     }
@@ -105,27 +129,42 @@ async fn round(context: &Context, cluster: &Cluster, written: &mut BTreeMap<Stri
     Ok(())
 }
 
-fn rules(settings: &Settings, namespace: &str) -> String {
-    let services = |prefix: &str| format!("service_prefix \"{prefix}\" {{ policy = \"read\" intentions = \"read\" }}");
-    let nodes = if namespace == settings.namespace { String::new() } else { crate::names::node(&settings.cluster, "") };
-    let own = if namespace == settings.namespace {
-        format!("{0}\nnamespace_prefix \"\" {{ {0} }}\noperator = \"read\"", services(""))
-    } else {
-        format!(
-            "{}\nnamespace \"{namespace}\" {{ {} }}",
-            services(&format!("{}_{namespace}_", settings.owner())),
-            services("")
-        )
-    };
-    format!("node_prefix \"{nodes}\" {{ policy = \"read\" }}\n{own}\n")
+fn policy_name(settings: &Settings, namespace: &str) -> String {
+    format!("{}_view-{namespace}", settings.owner())
 }
 
-async fn write_secrets(context: &Context, namespace: &str, policy: &str) -> Result<(), Error> {
+fn template_variable(settings: &Settings, namespace: &str) -> String {
+    format!("{}_{namespace}", settings.owner())
+}
+
+pub(crate) fn policy(settings: &Settings, namespace: &str) -> Value {
+    let rules = if namespace == settings.namespace {
+        let services = "service_prefix \"\" { policy = \"read\" intentions = \"read\" }";
+        format!(
+            "node_prefix \"\" {{ policy = \"read\" }}\n{services}\nnamespace_prefix \"\" {{ {services} }}\noperator = \"read\"\n"
+        )
+    } else {
+        Template::KubernetesViewer.rules(&template_variable(settings, namespace)).to_string()
+    };
+    json!({"Name": policy_name(settings, namespace), "Rules": rules})
+}
+
+async fn write_secrets(context: &Context, namespace: &str, policy_id: &str, is_global: bool) -> Result<(), Error> {
     let Context { settings, servers, kubernetes, .. } = context;
-    for (name, templates) in SECRETS.into_iter().zip([json!([{"TemplateName": Template::Tap.as_str()}]), json!([])]) {
+    let tap = json!({"TemplateName": Template::Tap.as_str()});
+    for (name, mut templates) in SECRETS.into_iter().zip([vec![tap], Vec::new()]) {
+        let mut policies = Vec::new();
+        if policy_id.is_empty() {
+            let variables = json!({"Name": template_variable(settings, namespace)});
+            templates
+                .push(json!({"TemplateName": Template::KubernetesViewer.as_str(), "TemplateVariables": variables}));
+        } else {
+            policies.push(json!({"ID": policy_id}));
+        }
+
         let token = json!({
             "Description": format!("the Secret {namespace}/{name} of the Kubernetes cluster {}", settings.cluster),
-            "Policies": [{"Name": policy}], "TemplatedPolicies": templates, "Local": true, "ExpirationTTL": LIFETIME,
+            "Policies": policies, "TemplatedPolicies": templates, "Local": !is_global, "ExpirationTTL": LIFETIME,
         });
         let token = servers.create_token(&token).await?;
         let data: Value =

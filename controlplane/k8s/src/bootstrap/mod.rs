@@ -4,7 +4,7 @@
 
 mod certificates;
 pub(crate) mod defaults;
-mod tokens;
+pub(crate) mod tokens;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use weft_model::secret::Secret;
 pub(crate) use certificates::{Authority, CERTIFICATE, PRIVATE_KEY, expiry};
 
 use crate::controller::Context;
+use crate::federation::is_linked_secondary;
 use crate::http::{Error, unless};
 use crate::kubernetes::resource::{MUTATING_WEBHOOKS, NAMESPACE, SECRET, VALIDATING_WEBHOOKS};
 use crate::kubernetes::{Key, Kubernetes, Object};
@@ -101,7 +102,7 @@ impl Secrets<'_> {
     }
 }
 
-fn field(secret: &Object, key: &str) -> Result<String, Error> {
+pub(crate) fn field(secret: &Object, key: &str) -> Result<String, Error> {
     let text = secret.secret(key).map(|text| text.trim().to_owned()).filter(|text| !text.is_empty());
     text.ok_or_else(|| Error::Invalid(format!("the Secret {} has no text under the key {key}", secret.key())))
 }
@@ -156,10 +157,30 @@ pub(crate) async fn context(kubernetes: &Kubernetes, settings: &Settings) -> Res
 
 /// Creates the ACL tokens on the servers, and claims the cluster's name.
 pub(crate) async fn set_up_servers(context: &Context) -> Result<(), Error> {
-    if let Some(bootstrap_token) = &context.settings.bootstrap_token {
+    if let Some(bootstrap_token) = &context.settings.bootstrap_token
+        && !maintain_local_tokens(context, bootstrap_token).await?
+    {
         create_tokens(context, bootstrap_token).await?;
     }
     claim_name(context).await
+}
+
+/// In a linked secondary, creates the missing local tokens, among them the management token. Returns `false` elsewhere, and
+/// if the servers do not know the controller's own token, which `weft k8s link` creates in the primary.
+async fn maintain_local_tokens(context: &Context, bootstrap_token: &SecretKey) -> Result<bool, Error> {
+    let Context { servers, settings, kubernetes, .. } = context;
+    if unless(StatusCode::FORBIDDEN, is_linked_secondary(servers, settings).await)? != Some(true) {
+        return Ok(false);
+    }
+
+    let secrets = Secrets { kubernetes, settings };
+    let management_token = secrets.value(bootstrap_token, new_token).await?;
+    tokens::create_local(servers, settings, "global-management", management_token.as_str().into()).await?;
+    for role in &settings.agent_tokens {
+        tokens::create_local(servers, settings, &tokens::policy_name(settings, role), secrets.token(role).await?)
+            .await?;
+    }
+    Ok(true)
 }
 
 /// Creates each role's token on the servers, with the value from the role's Secret.
@@ -174,8 +195,9 @@ async fn create_tokens(context: &Context, bootstrap_token: &SecretKey) -> Result
         if let Err(error) = &created
             && error.is(StatusCode::FORBIDDEN)
         {
+            let relink = if context.settings.is_linked { "run \"weft k8s link\" again, or " } else { "" };
             return Err(Error::Invalid(format!(
-                "{error}; put a management token of the servers into the Secret {}",
+                "{error}; {relink}put a management token of the servers into the Secret {}",
                 bootstrap_token.name
             )));
         }
@@ -271,7 +293,10 @@ async fn maintain_webhooks(context: &Context) -> Result<(), Error> {
 
 async fn maintain_tokens(context: &Context) -> Result<(), Error> {
     // Servers that have lost their data, or got an older snapshot, do not know the tokens.
-    if context.settings.bootstrap_token.is_some() && !tokens::are_current(&context.servers, &context.settings).await {
+    if let Some(bootstrap_token) = &context.settings.bootstrap_token
+        && !maintain_local_tokens(context, bootstrap_token).await?
+        && !tokens::are_current(&context.servers, &context.settings).await
+    {
         set_up_servers(context).await?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use serde::de::IgnoredAny;
-use serde_json::json;
+use serde_json::{Value, json};
 use weft_model::ErrorCode;
 use weft_model::secret::Secret;
 
@@ -10,18 +10,22 @@ use crate::http::{Error, unless};
 use crate::servers::{AclPolicy, Servers};
 use crate::settings::Settings;
 
-pub(super) const CONTROLLER: &str = "controller";
+pub(crate) const CONTROLLER: &str = "controller";
 
 const DISCOVER: &str = "node_prefix \"\" { policy = \"read\" }\n";
 
+/// The rules with which the controller writes config entries. Only these apply in the primary of a linked cluster.
+const WRITE_ENTRIES: &str = "service_prefix \"\" { policy = \"write\" intentions = \"write\" }\nmesh = \"write\"\n";
+
 /// The rules of the token of the controller, of the client agents, of backups, or of DNS.
-fn rules(role: &str, cluster: &str) -> String {
+fn rules(role: &str, settings: &Settings) -> String {
+    let cluster = &settings.cluster;
+    let list_datacenters = if settings.is_linked { "operator = \"read\"\n" } else { "" };
     match role {
         // `acl` is for the tokens of pods.
         CONTROLLER => format!(
-            "{DISCOVER}node_prefix \"{cluster}-\" {{ policy = \"write\" }}\n\
-             service_prefix \"\" {{ policy = \"write\" intentions = \"write\" }}\n\
-             key_prefix \"weft-k8s/{cluster}/\" {{ policy = \"write\" }}\nmesh = \"write\"\nacl = \"write\"\n"
+            "{DISCOVER}node_prefix \"{cluster}-\" {{ policy = \"write\" }}\n{WRITE_ENTRIES}\
+             key_prefix \"weft-k8s/{cluster}/\" {{ policy = \"write\" }}\nacl = \"write\"\n{list_datacenters}"
         ),
         // A snapshot contains all secrets, so it needs `acl`. The rest is for the lock of the snapshot agent.
         "backup" => "acl = \"write\"\nkey \"consul-snapshot/lock\" { policy = \"write\" }\nsession_prefix \"\" { policy = \"write\" }\n".to_owned(),
@@ -54,12 +58,23 @@ pub(super) async fn are_current(servers: &Servers, settings: &Settings) -> bool 
     true
 }
 
+fn description(settings: &Settings, role: &str) -> String {
+    format!("{role} of the Kubernetes cluster {}", settings.cluster)
+}
+
+pub(crate) fn policy_name(settings: &Settings, role: &str) -> String {
+    format!("{}_{role}", settings.owner())
+}
+
+pub(crate) fn policy(settings: &Settings, role: &str) -> Value {
+    let rules = rules(role, settings) + &namespace_rules(role);
+    json!({"Name": policy_name(settings, role), "Description": description(settings, role), "Rules": rules})
+}
+
 /// Writes the policy of a role, and creates its token with this secret unless it exists.
 pub(super) async fn create(management: &Servers, settings: &Settings, role: &str, secret: Secret) -> Result<(), Error> {
-    let name = format!("{}_{role}", settings.owner());
-    let description = format!("{role} of the Kubernetes cluster {}", settings.cluster);
-    let policy =
-        |more: &str| json!({"Name": name, "Description": description, "Rules": rules(role, &settings.cluster) + more});
+    let name = policy_name(settings, role);
+    let mut policy = policy(settings, role);
 
     let policies: Vec<AclPolicy> = management.get_lenient("/v1/acl/policies").await?;
     let stored = policies.iter().find(|stored| stored.name == name);
@@ -68,7 +83,7 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
         None => "/v1/acl/policy".to_owned(),
     };
 
-    match management.put::<IgnoredAny>(&path, &policy(&namespace_rules(role))).await {
+    match management.put::<IgnoredAny>(&path, &policy).await {
         Ok(_) => {}
         // A stored policy stays, and a new one is written without namespaces. The maintenance tries again later.
         Err(Error::Status { text, code, problem, .. })
@@ -79,18 +94,35 @@ pub(super) async fn create(management: &Servers, settings: &Settings, role: &str
                     let remedy = "upgrade the servers, or set connectInject.consulNamespaces.mirroringK8S to false";
                     return Err(Error::Invalid(format!("the servers have no namespaces ({text}): {remedy}")));
                 }
-                management.put::<IgnoredAny>(&path, &policy("")).await?;
+                policy["Rules"] = json!(rules(role, settings));
+                management.put::<IgnoredAny>(&path, &policy).await?;
             }
         }
         Err(error) => return Err(error),
     }
 
+    // The token is not local, because a secondary datacenter forwards the writes of config entries to the primary.
+    ensure(management, secret, json!({"Description": description(settings, role), "Policies": [{"Name": name}]})).await
+}
+
+/// Creates a token that is valid only in this datacenter, unless one has this secret.
+pub(super) async fn create_local(
+    servers: &Servers,
+    settings: &Settings,
+    policy: &str,
+    secret: Secret,
+) -> Result<(), Error> {
+    let token = json!({"Description": description(settings, policy), "Policies": [{"Name": policy}], "Local": true});
+    ensure(servers, secret, token).await
+}
+
+async fn ensure(servers: &Servers, secret: Secret, mut token: Value) -> Result<(), Error> {
+    token["SecretID"] = json!(secret);
+
     // The servers refuse this request if they do not know the token.
-    let own = management.with_token(Some(secret.clone()));
+    let own = servers.with_token(Some(secret));
     if unless(StatusCode::FORBIDDEN, own.get::<IgnoredAny>("/v1/acl/token/self").await)?.is_none() {
-        // The token is not local, because a secondary datacenter forwards the writes of config entries to the primary.
-        let token = json!({"SecretID": secret, "Description": description, "Policies": [{"Name": name}]});
-        management.put::<IgnoredAny>("/v1/acl/token", &token).await?;
+        servers.put::<IgnoredAny>("/v1/acl/token", &token).await?;
     }
     Ok(())
 }

@@ -171,6 +171,7 @@ impl Installation<'_> {
             When::Ingresses => settings.gateways.ingress.is_some(),
             When::SyncToCatalog => settings.sync.to_catalog,
             When::Access => settings.inject.enabled && settings.get(&KUBECONFIG_ACCESS),
+            When::Linked => settings.is_linked,
             When::NodeProxies => settings.inject.node_proxies,
         };
         let needed: Vec<_> = rights().into_iter().filter(is_needed).collect();

@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use weft_model::config_entry::canary::Status;
-use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME};
+use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME, VirtualPort};
 use weft_model::names::namespace::ALL;
 
-use super::fields::{CanaryFields, EntryHeader, IntentionSource, MeshFields, ProtocolFields, intention_sources};
+use super::fields::{
+    CanaryFields, EntryHeader, IntentionSource, MeshFields, ProtocolFields, gateway_mode, intention_sources,
+};
+use super::linked::{self, LinkedEntry, RemoteServices};
 use crate::lenient::{self, WithJson};
 use crate::names::{CLUSTER_META, SOURCE_META};
 
@@ -21,15 +24,22 @@ pub(crate) struct StoredEntry {
     /// The source of an entry that this cluster has written; `None` for the entries of others.
     pub(crate) source: Option<String>,
     /// The protocol that a `service-defaults` or the `proxy-defaults` set; empty if they set none.
-    protocol: String,
-    port_protocols: BTreeMap<String, String>,
+    pub(super) protocol: String,
+    pub(super) port_protocols: BTreeMap<String, String>,
     allows_permissive: bool,
     has_destination: bool,
     /// The sources of the intentions for `*` or for `*/*`.
     wildcard_sources: Vec<WithJson<IntentionSource>>,
     pub(crate) mentions: BTreeSet<String>,
     /// The whole entry, if it may come from a resource.
-    document: Option<Value>,
+    pub(super) document: Option<Value>,
+    has_gateway_mode: bool,
+    /// In a linked cluster, the ports of its own Service's resolver.
+    pub(super) ports: Vec<VirtualPort>,
+    pub(super) linked: Option<LinkedEntry>,
+    /// The linked clusters that need the entry, besides the one that has written it. Each has the protocols that its
+    /// Services declare.
+    pub(super) heirs: BTreeMap<String, String>,
 }
 
 impl StoredEntry {
@@ -50,6 +60,10 @@ impl StoredEntry {
             wildcard_sources: if name == "*" || name == ALL { intention_sources(document) } else { Vec::new() },
             mentions: mentions(document),
             document: (is_ours && !has_generated_name).then(|| document.clone()),
+            has_gateway_mode: !gateway_mode(document).is_empty(),
+            ports: Vec::new(),
+            linked: None,
+            heirs: BTreeMap::new(),
         }
     }
 }
@@ -68,17 +82,35 @@ pub(crate) struct WantedEntry {
 
 /// The entries that the cluster wants.
 pub(crate) struct Entries<'a> {
-    stored: &'a Stored,
+    pub(super) stored: &'a Stored,
     pub(crate) wanted: BTreeMap<EntryKey, WantedEntry>,
     /// The entries that stay as they are, because their sources have a fault.
     pub(crate) frozen: BTreeSet<EntryKey>,
+    /// The entries of linked clusters that this one would otherwise write itself.
+    pub(super) needed: BTreeSet<EntryKey>,
+    /// The sources whose entries are deleted, even if a linked cluster has written them or needs them.
+    pub(crate) withdrawn: BTreeSet<String>,
+    pub(super) remote: RemoteServices,
+    pub(super) linked_owners: BTreeSet<&'a str>,
+    /// The protocols that this cluster's Services declare, for each service whose entry a linked cluster writes.
+    pub(super) declared: BTreeMap<String, String>,
     /// The sources that the servers have refused a moment ago, each with the reason.
     refused: &'a BTreeMap<String, String>,
 }
 
 impl<'a> Entries<'a> {
-    pub(crate) const fn new(stored: &'a Stored, refused: &'a BTreeMap<String, String>) -> Self {
-        Self { stored, refused, wanted: BTreeMap::new(), frozen: BTreeSet::new() }
+    pub(crate) fn new(stored: &'a Stored, refused: &'a BTreeMap<String, String>) -> Self {
+        Self {
+            stored,
+            refused,
+            wanted: BTreeMap::new(),
+            frozen: BTreeSet::new(),
+            needed: BTreeSet::new(),
+            withdrawn: BTreeSet::new(),
+            remote: linked::remote_services(stored),
+            linked_owners: linked::owners(stored),
+            declared: BTreeMap::new(),
+        }
     }
 
     pub(super) fn none() -> Self {
@@ -94,11 +126,43 @@ impl<'a> Entries<'a> {
         if let Some(other) = self.wanted.get(key) {
             return Err(format!("the {kind} {name} comes from {}", other.source));
         }
+        if let Some(linked) = self.linked(key) {
+            return Err(format!(
+                "the {kind} {name} comes from {} in the linked datacenter {}",
+                linked.source,
+                linked.datacenter()
+            ));
+        }
         match self.fixed(key).map(|stored| &stored.source) {
             None => Ok(()),
             Some(Some(other)) => Err(format!("the {kind} {name} comes from {other}, which has a fault")),
             Some(None) => Err(format!("the {kind} {name} was not written by this cluster")),
         }
+    }
+
+    /// The entry, if another linked cluster has written it, and this one does not replace it.
+    pub(crate) fn linked(&self, key: &EntryKey) -> Option<&'a LinkedEntry> {
+        if self.wanted.contains_key(key) {
+            return None;
+        }
+        self.stored.get(key)?.linked.as_ref()
+    }
+
+    pub(crate) fn all_linked(&self) -> impl Iterator<Item = &'a LinkedEntry> + use<'a> {
+        self.stored.values().filter_map(|stored| stored.linked.as_ref())
+    }
+
+    /// Keeps a linked cluster from deleting an entry, if it has written it.
+    pub(crate) fn need(&mut self, key: &EntryKey) {
+        if self.linked(key).is_some() {
+            self.needed.insert(key.clone());
+        }
+    }
+
+    pub(super) fn has_gateway_mode(&self) -> bool {
+        self.stored
+            .get(&(Kind::ProxyDefaults, PROXY_DEFAULTS_NAME.to_owned()))
+            .is_some_and(|stored| stored.has_gateway_mode)
     }
 
     /// Whether somebody else has written this entry.
@@ -141,6 +205,10 @@ impl<'a> Entries<'a> {
 
     /// Keeps those stored entries of a resource for which `stays` holds.
     pub(super) fn freeze(&mut self, source: &str, stays: impl Fn(&ConfigEntry) -> bool) {
+        // This cluster also stays an heir of the entries of the same resource in a linked cluster.
+        let is_twin = |stored: &StoredEntry| stored.linked.as_ref().is_some_and(|linked| linked.source == source);
+        self.frozen.extend(self.stored.iter().filter(|(_, stored)| is_twin(stored)).map(|(key, _)| key.clone()));
+
         for (key, stored) in self.stored.iter().filter(|(_, stored)| stored.source.as_deref() == Some(source)) {
             let entry = stored.document.clone().and_then(|document| ConfigEntry::decode(document).ok());
             if entry.as_ref().is_none_or(&stays) {
@@ -178,6 +246,7 @@ impl<'a> Entries<'a> {
     pub(crate) fn shared(&mut self, kind: Kind, service: &str) -> Result<&mut Value, String> {
         let key = (kind, service.to_owned());
         if !self.wanted.contains_key(&key) {
+            self.need(&key);
             self.check_free(&key)?;
         }
         let new = || WantedEntry { source: shared_source(kind, service), fields: json!({}) };
@@ -267,7 +336,10 @@ impl<'a> Entries<'a> {
         if is_new && let Some(why) = self.refused.get(&shared_source(Kind::ServiceDefaults, service)) {
             return Err(format!("the servers refuse another one ({why})"));
         }
-        self.shared(Kind::ServiceDefaults, service).map(drop)
+        // A linked cluster adds the protocols of this one to its entry.
+        let is_linked =
+            self.linked(&(Kind::ServiceDefaults, service.to_owned())).is_some_and(|entry| !entry.is_abandoned);
+        self.shared(Kind::ServiceDefaults, service).map(drop).or_else(|why| if is_linked { Ok(()) } else { Err(why) })
     }
 
     /// Adds the entry of a service that has no instances, and whose name only the controller uses.
@@ -286,6 +358,9 @@ impl<'a> Entries<'a> {
 
 /// The source of an entry of a service to which no resource but only Services and routes have added.
 fn shared_source(kind: Kind, service: &str) -> String {
+    if kind == Kind::ProxyDefaults {
+        return "the link between clusters".to_owned();
+    }
     format!("the {} of {service}", if kind == Kind::ServiceDefaults { "protocol" } else { "resolver" })
 }
 

@@ -110,3 +110,8 @@ pub(crate) fn intention_sources(entry: &Value) -> Vec<WithJson<IntentionSource>>
 
     lenient::decode::<Intentions>(entry).sources
 }
+
+/// The `MeshGateway.Mode` of an entry; empty if it sets none.
+pub(crate) fn gateway_mode(entry: &Value) -> &str {
+    entry.pointer("/MeshGateway/Mode").and_then(Value::as_str).unwrap_or_default()
+}

@@ -85,7 +85,7 @@ impl CustomKind {
         }
         service_names::named_services(self.entry, resource)?;
         if let Some(subsets) = document.get_mut("subsets") {
-            subsets::labels_to_filters(subsets, "", &[own].into())?;
+            subsets::labels_to_filters(subsets, &[""].into(), &[own].into())?;
         }
 
         let name: String = lenient::decode(document.entry("name").or_insert_with(|| json!(resource.name())));

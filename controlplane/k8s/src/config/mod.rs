@@ -4,12 +4,16 @@
 //! Cluster, Groups, stored entries ─> Plan ─> Writer, VirtualIps, pods of Gateways ─> WriteResults ─> status of each object
 //! ```
 
+mod changes;
 pub(crate) mod conditions;
 pub(crate) mod destinations;
 pub(crate) mod entries;
 pub(crate) mod fields;
 mod hints;
 pub(crate) mod kinds;
+#[cfg(test)]
+mod link_tests;
+pub(crate) mod linked;
 mod moves;
 #[cfg(test)]
 mod namespace_tests;
@@ -17,6 +21,7 @@ mod objects;
 pub(crate) mod preview;
 mod progress;
 mod protocols;
+mod remote_services;
 pub(crate) mod resources;
 pub(crate) mod service_names;
 #[cfg(test)]
@@ -59,6 +64,8 @@ use crate::settings::Settings;
 
 /// The longest time until the loop notices a change that is not watched: of an entry, or of a Gateway's Secret.
 const AUDIT_PAUSE: Duration = Duration::from_secs(15);
+/// The same for the entries of linked clusters, unless a round takes more than a tenth of it.
+const LINKED_PAUSE: Duration = Duration::from_secs(2);
 /// The time that the loop waits for the other objects of a `kubectl apply`.
 const GATHERING: Duration = Duration::from_millis(50);
 
@@ -68,6 +75,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) addresses: BTreeMap<String, Addresses>,
     resources: Vec<resources::Planned>,
     gateway_api: gateway_api::Planned,
+    remote_services: Vec<remote_services::Change>,
     /// The problems of objects that have no status for them.
     pub(crate) problems: Vec<Problem>,
 }
@@ -111,16 +119,24 @@ impl<'a> Plan<'a> {
         problems.extend(resources.iter().flat_map(|resource| resource.problems(&entries)));
         problems.extend(hints::permissions_beside_tcp(cluster, groups, &entries));
 
+        let mut remote_services = Vec::new();
+        if settings.is_linked {
+            subsets::add_remote(&mut entries);
+            let fault = linked::use_gateways(&mut entries).err().zip(cluster.namespace(&settings.namespace));
+            problems.extend(fault.map(|(why, namespace)| Problem::of(NAMESPACE, namespace, why)));
+            remote_services = remote_services::plan(settings, cluster, &entries.remote);
+        }
+
         if !resources.is_empty() {
             let matcher = Matcher::new(cluster, groups, &entries, &represented);
             resources.iter_mut().for_each(|resource| resource.compare_with_pods(&matcher));
         }
-        Self { entries, addresses, resources, gateway_api, problems }
+        Self { entries, addresses, resources, gateway_api, remote_services, problems }
     }
 
     fn without_entries(self) -> Plan<'static> {
-        let Self { entries: _, addresses, resources, gateway_api, problems } = self;
-        Plan { entries: Entries::none(), addresses, resources, gateway_api, problems }
+        let Self { entries: _, addresses, resources, gateway_api, remote_services, problems } = self;
+        Plan { entries: Entries::none(), addresses, resources, gateway_api, remote_services, problems }
     }
 
     pub(crate) fn updates(&self, results: &WriteResults<'_>) -> Vec<Update> {
@@ -145,7 +161,7 @@ pub(crate) async fn run(
         return std::future::pending().await;
     }
 
-    let mut writer = Writer::new(context.servers.clone(), context.settings.owner());
+    let mut writer = Writer::new(context.servers.clone(), Arc::clone(&context.settings));
     let mut virtual_ips = VirtualIps::new(context.servers.clone(), &context.settings.cluster);
     let mut objects = Objects::default();
     let mut retries = context.retries("writing of config entries");
@@ -178,6 +194,7 @@ pub(crate) async fn run(
             reusable = Some(settled);
         }
 
+        let begun = Instant::now();
         match round(&context, &seen, &current, reusable, &mut writer, &mut virtual_ips, &mut objects).await {
             Ok(settled) => last = settled.map(|settled| (seen.clone(), Arc::clone(&current), settled)),
             Err(error) => {
@@ -200,6 +217,7 @@ pub(crate) async fn run(
             has_ended = async { cluster.wait_for(|now| now.differs(&seen, &inputs)).await.is_err() } => if has_ended { return },
             true = async { groups.wait_for(has_changed).await.is_ok() } => {}
             () = sleep_until(objects.next_round(next_audit)) => {}
+            () = sleep(LINKED_PAUSE.max(begun.elapsed() * 9)), if context.settings.is_linked => {}
         }
         // Let further changes accumulate, so that one round handles them together.
         sleep(GATHERING).await;
@@ -247,6 +265,7 @@ async fn round(
     if let Some(mut settled) = settled
         && settled.certificates == certificates
         && settled.indexes == writer.indexes().await?
+        && writer.has_same_federation().await?
     {
         let written = virtual_ips.write(&settled.plan.addresses).await;
         let problems = objects.write(context, &mut settled.plan, &BTreeMap::new()).await;

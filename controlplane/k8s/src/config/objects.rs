@@ -1,4 +1,4 @@
-//! Writes what a plan means for Kubernetes: the pods of Gateways, and the status and the finalizers of each object.
+//! Writes what a plan means for Kubernetes: the pods of Gateways, remote Services, and the status and the finalizers of each object.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::{Plan, Update, WriteResults};
 use crate::controller::Context;
 use crate::gateway_api::Deployed;
 use crate::http::{Error, unless};
-use crate::kubernetes::resource::GATEWAY;
+use crate::kubernetes::resource::{GATEWAY, NAMESPACE};
 use crate::kubernetes::writes::Writes;
 use crate::kubernetes::{Key, Kubernetes, Resource};
 use crate::report::Problem;
@@ -26,6 +26,7 @@ const CANARY_PAUSE: Duration = Duration::from_secs(3);
 pub(super) struct Objects {
     deployments: Writes<Key, Option<Fault>>,
     updates: Writes<(Resource, Key), ()>,
+    remote_services: Writes<Key, ()>,
     next_status: Option<Instant>,
     sightings: Sightings,
 }
@@ -45,7 +46,7 @@ impl Objects {
         let (deployed, unknown) = self.deployed();
 
         let now = format!("{:.0}", jiff::Timestamp::now());
-        let mut problems = Vec::new();
+        let mut problems = self.write_remote_services(context, plan).await;
         let mut changed = Vec::new();
         let mut writes = Vec::new();
         for update in plan.updates(&WriteResults { refused, deployed: &deployed, now: &now }) {
@@ -67,6 +68,20 @@ impl Objects {
                 .extend(self.updates.error(&(resource, object.key())).map(|why| Problem::of(resource, &object, why)));
         }
         problems
+    }
+
+    async fn write_remote_services(&mut self, context: &Context, plan: &Plan<'_>) -> Vec<Problem> {
+        let changes = &plan.remote_services;
+        let writes =
+            changes.iter().map(|change| (change.key.clone(), change.clone().write(context.kubernetes.clone())));
+        self.remote_services.run(writes.collect()).await;
+
+        let problems = changes.iter().filter_map(|change| {
+            let why =
+                format!("the Service {} is not written: {}", change.key, self.remote_services.error(&change.key)?);
+            Some(Problem::of(NAMESPACE, change.namespace.as_deref()?, why))
+        });
+        problems.collect()
     }
 
     /// The faults of Gateways, and the Gateways that keep their status, because the API server has not answered.

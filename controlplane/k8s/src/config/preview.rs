@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
-
 use super::entries::{Entries, Stored, StoredEntry};
 use super::resources::WARNING;
 use super::service_names::{SHARED, UNRESOLVED};
@@ -13,7 +11,6 @@ use crate::endpoints::Pods;
 use crate::gateway_api::Certificates;
 use crate::kubernetes::resource::{GRPC_ROUTE, HTTP_ROUTE};
 use crate::kubernetes::{Key, Resource};
-use crate::names::{CLUSTER_META, SOURCE_META};
 use crate::settings::Settings;
 
 const CONFLICTED: &str = "Conflicted";
@@ -88,15 +85,7 @@ impl Preview {
 /// The entries of the servers after the wanted ones were written.
 pub(super) fn as_stored(settings: &Settings, entries: &Entries<'_>) -> Stored {
     let owner = settings.owner();
-    let mut stored = Stored::new();
-    for (key, wanted) in &entries.wanted {
-        let mut document = wanted.fields.clone();
-        document["Kind"] = json!(key.0);
-        document["Name"] = json!(key.1);
-        document["Meta"] = json!({CLUSTER_META: owner, SOURCE_META: wanted.source});
-        stored.insert(key.clone(), StoredEntry::read(&document, &owner));
-    }
-    stored
+    entries.writes(settings).map(|(key, _, document)| (key.clone(), StoredEntry::read(&document, &owner))).collect()
 }
 
 fn findings(plan: &Plan<'_>) -> BTreeSet<Finding> {

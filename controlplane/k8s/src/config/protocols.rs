@@ -8,6 +8,7 @@ use weft_model::config_entry::Kind;
 use super::entries::Entries;
 use super::fields::ProtocolFields;
 use crate::lenient;
+use crate::names::DERIVED_META;
 use crate::pod::registration::Group;
 
 /// A port of the pods of a service.
@@ -36,6 +37,7 @@ impl Protocols {
     /// Gives a port a protocol unless it has one.
     pub(super) fn choose(&mut self, entries: &mut Entries<'_>, port: Port<'_>, protocol: &str) -> Result<(), String> {
         if entries.port_protocol(port.service, port.name).is_some() {
+            entries.need(&(Kind::ServiceDefaults, port.service.to_owned()));
             return Ok(());
         }
         entries.claim_protocol(port.service)?;
@@ -48,25 +50,63 @@ impl Protocols {
     }
 
     /// Adds the chosen protocols to the `service-defaults`. The other ports of the groups stay `tcp`.
-    pub(super) fn write(&self, entries: &mut Entries<'_>, groups: &BTreeMap<&str, Vec<(&Group, u64)>>) {
-        for (service, chosen) in &self.0 {
-            let Ok(fields) = entries.shared(Kind::ServiceDefaults, service) else { continue };
-            let mut ports = chosen.clone();
-            if let Some(general) = ports.remove("") {
-                fields["Protocol"] = json!(general);
+    ///
+    /// Of linked clusters, the one that writes an entry also adds the protocols that its heirs have chosen.
+    pub(super) fn write(
+        &self,
+        entries: &mut Entries<'_>,
+        groups: &BTreeMap<&str, Vec<(&Group, u64)>>,
+        is_linked: bool,
+    ) {
+        let mut all = self.0.clone();
+        for (service, ports) in &mut all {
+            if ports.contains_key("") {
                 for name in
                     groups.get(service.as_str()).into_iter().flatten().flat_map(|(group, _)| group.ports.others())
                 {
                     ports.entry(name).or_insert_with(|| "tcp".to_owned());
                 }
             }
+        }
 
-            let set_by_user = lenient::decode::<ProtocolFields>(fields).port_protocols;
-            for (name, protocol) in ports {
-                if !set_by_user.contains_key(&name) {
-                    fields["PortProtocols"][&name] = json!(protocol);
-                }
+        for (key, stored) in entries.stored.iter().filter(|(key, _)| entries.wanted.contains_key(*key)) {
+            for (port, protocol) in stored.heirs.values().flat_map(|declared| decode_list(declared)) {
+                all.entry(key.1.clone()).or_default().entry(port.to_owned()).or_insert_with(|| protocol.to_owned());
+            }
+        }
+
+        for (service, mut ports) in all {
+            let Ok(fields) = entries.shared(Kind::ServiceDefaults, &service) else {
+                entries.declared.insert(service, encode_list(&ports));
+                continue;
+            };
+
+            let set_by_user: ProtocolFields = lenient::decode(fields);
+            ports.retain(|name, _| set_by_user.general().is_empty() && !set_by_user.port_protocols.contains_key(name));
+            for (name, protocol) in &ports {
+                let field = if name.is_empty() { &mut fields["Protocol"] } else { &mut fields["PortProtocols"][name] };
+                *field = json!(protocol);
+            }
+            if is_linked {
+                fields["Meta"][DERIVED_META] = json!(encode_list(&ports));
             }
         }
     }
+}
+
+/// `PORT=PROTOCOL` for as many ports as fit into a value of `Meta`.
+fn encode_list(ports: &BTreeMap<String, String>) -> String {
+    const BYTES_MAX: usize = 512;
+
+    let mut list = String::new();
+    for item in ports.iter().map(|(port, protocol)| format!("{port}={protocol} ")) {
+        if list.len() + item.len() <= BYTES_MAX {
+            list += &item;
+        }
+    }
+    list.trim_end().to_owned()
+}
+
+pub(super) fn decode_list(list: &str) -> impl Iterator<Item = (&str, &str)> {
+    list.split(' ').filter_map(|item| item.split_once('='))
 }

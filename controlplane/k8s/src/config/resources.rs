@@ -19,11 +19,11 @@ use super::kinds::{CUSTOM_KINDS, CustomKind, IntentionsSpec};
 use super::service_names::{self, Accounts, Remembered, Rewritten};
 use super::sightings::Sightings;
 use super::unmatched::{Doubt, Matcher};
-use super::{Update, WriteResults, subsets};
+use super::{Update, WriteResults, linked, subsets};
 use crate::cluster::Cluster;
 use crate::kubernetes::{Key, Object, Resource};
 use crate::lenient;
-use crate::names::FINALIZER;
+use crate::names::{self, DIGEST_META, FINALIZER};
 use crate::owners::Owners;
 use crate::owners::mirroring::mirror;
 use crate::owners::uses::Subject;
@@ -65,7 +65,7 @@ struct Decoded {
 
 /// Adds the config entries of all custom resources. If two define the same entry, the older one gets it.
 pub(super) fn plan(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) -> Vec<Planned> {
-    let accounts = Accounts::of(settings, cluster);
+    let accounts = Accounts::with_linked(settings, cluster, &entries.remote);
     let mut planned = Vec::new();
     let mut needed_subsets = BTreeSet::new();
     for kind in CUSTOM_KINDS {
@@ -164,9 +164,9 @@ fn plan_resource(
         // While a service moves between mesh namespaces, its name in `default` gets the entry too.
         if let Some(former) = former_name(settings, cluster, object, &entry) {
             // As before the move, an older resource or somebody else may have this entry.
-            let _ = add(entries, object, &source, &entry, former);
+            let _ = add(settings, entries, object, &source, &entry, former);
         }
-        match add(entries, object, &source, &entry, entry.name()) {
+        match add(settings, entries, object, &source, &entry, entry.name()) {
             Ok(()) => planned.entries.push(entry),
             Err(fault) => planned.fault = Some(fault),
         }
@@ -245,11 +245,14 @@ fn decode(
         let mut decoded = entry(settings, namespace, &cluster.owners, kind, &resolved)?;
         if let Some(subsets) = resolved.spec.get_mut("subsets") {
             let namespaces = namespaces_of_pods(cluster, object, decoded.name());
-            subsets::labels_to_filters(subsets, &settings.cluster, &namespaces).map_err(Fault::with("Invalid"))?;
+            let linked = stored.linked_owners.iter().map(|owner| linked::parts(owner).0);
+            let clusters = linked.chain([settings.cluster.as_str()]).collect();
+            subsets::labels_to_filters(subsets, &clusters, &namespaces).map_err(Fault::with("Invalid"))?;
             decoded = entry(settings, namespace, &cluster.owners, kind, &resolved)?;
         }
 
         check_owner(settings, cluster, object, &decoded).map_err(Fault::with("NotOwner"))?;
+        linked::check_owner(settings, stored, object.namespace(), &decoded).map_err(Fault::with("NotOwner"))?;
         if !spec.only_updates || is_written_by(stored, &decoded, &source(&kind.resource, object)) {
             entries.push(decoded);
         }
@@ -309,13 +312,43 @@ pub(crate) fn entry(
     Ok(entry)
 }
 
-fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigEntry, name: &str) -> Result<(), Fault> {
+fn add(
+    settings: &Settings,
+    entries: &mut Entries<'_>,
+    object: &Object,
+    source: &str,
+    entry: &ConfigEntry,
+    name: &str,
+) -> Result<(), Fault> {
     let key = (entry.kind(), name.to_owned());
     let migrates =
         Annotations(object.annotations()).switch(MIGRATE).map_err(Fault::with("Invalid"))?.unwrap_or_default();
+
+    let mut fields = entry.to_json();
+    let linked = entries.linked(&key);
+    if settings.is_linked {
+        let digest = names::digest(&fields.to_string(), 32);
+        match linked.filter(|linked| !linked.yields_to_resource()) {
+            // The servers write the status of a canary, which only one resource can show.
+            Some(linked) if linked.digest == digest && entry.kind() != Kind::Canary => {
+                entries.need(&key);
+                return Ok(());
+            }
+            Some(linked) => {
+                let why = format!(
+                    "the {} in {} applies to all linked clusters, and has other rules: make the two equal, or delete one",
+                    linked.source,
+                    linked.datacenter()
+                );
+                return Err(Fault::new("Conflicted", why));
+            }
+            None => fields["Meta"][DIGEST_META] = json!(digest),
+        }
+    }
+
     match (entries.check_free(&key), entries.is_foreign(&key)) {
         (Ok(()), _) => {}
-        (Err(_), true) if migrates => {}
+        (Err(_), true) if migrates || linked.is_some() => {}
         (Err(why), true) => {
             return Err(Fault::new(
                 "ExternallyManagedConfigError",
@@ -324,7 +357,7 @@ fn add(entries: &mut Entries<'_>, object: &Object, source: &str, entry: &ConfigE
         }
         (Err(why), false) => return Err(Fault::new("Conflicted", why)),
     }
-    entries.wanted.insert(key, WantedEntry { source: source.to_owned(), fields: entry.to_json() });
+    entries.wanted.insert(key, WantedEntry { source: source.to_owned(), fields });
     Ok(())
 }
 

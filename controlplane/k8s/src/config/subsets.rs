@@ -6,15 +6,20 @@ use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
 use super::entries::Entries;
+use super::fields::ResolverFields;
 use crate::kubernetes::{Key, Labels};
-use crate::names;
 use crate::settings::Settings;
+use crate::{lenient, names};
 
 const LABELS_MAX: usize = 16;
 
 /// The name of the subset with the pods of a Service.
 pub(super) fn name_for(settings: &Settings, service: &Key) -> String {
-    let tag = names::selected_by(&settings.cluster, &service.namespace, &service.name);
+    name_in(&settings.cluster, service)
+}
+
+fn name_in(cluster: &str, service: &Key) -> String {
+    let tag = names::selected_by(cluster, &service.namespace, &service.name);
     let start: String = service.name.chars().take(50).collect();
     format!("{start}-{}", names::digest(&tag, 6))
 }
@@ -23,16 +28,38 @@ pub(super) fn filter_for(settings: &Settings, service: &Key) -> String {
     has_tag(&names::selected_by(&settings.cluster, &service.namespace, &service.name))
 }
 
-/// Adds that subset to the resolver of an account, and returns its name. `None` if somebody else has the resolver.
+/// Adds that subset to the resolver of an account, and returns its name. `None` if another's resolver lacks it.
 pub(super) fn add_for(settings: &Settings, entries: &mut Entries<'_>, service: &Key, account: &str) -> Option<String> {
     let subset = name_for(settings, service);
-    let resolver = entries.shared(Kind::ServiceResolver, account).ok()?;
+    let linked = entries.linked(&(Kind::ServiceResolver, account.to_owned()));
+    let Ok(resolver) = entries.shared(Kind::ServiceResolver, account) else {
+        let ResolverFields { subsets, .. } = lenient::decode(&linked?.document);
+        return subsets.contains_key(&subset).then_some(subset);
+    };
     resolver["Subsets"][&subset] = json!({"Filter": filter_for(settings, service)});
     Some(subset)
 }
 
-/// Replaces `labels` in the subsets of a ServiceResolver by a filter for the pods of these namespaces.
-pub(super) fn labels_to_filters(subsets: &mut Value, cluster: &str, namespaces: &BTreeSet<&str>) -> Result<(), String> {
+/// Adds the subsets for the Services of linked clusters to the resolvers that this cluster writes.
+pub(super) fn add_remote(entries: &mut Entries<'_>) {
+    for ((_, service), remote) in &entries.remote {
+        let backends = remote.ports.iter().flat_map(|port| &port.backends);
+        for backend in backends.filter(|backend| backend.scope_tag.is_empty() && !backend.tags.is_empty()) {
+            let Some(resolver) = entries.wanted.get_mut(&(Kind::ServiceResolver, backend.service.clone())) else {
+                continue;
+            };
+            let tag = names::selected_by(&remote.cluster, &service.namespace, &service.name);
+            resolver.fields["Subsets"][name_in(&remote.cluster, service)] = json!({"Filter": has_tag(&tag)});
+        }
+    }
+}
+
+/// Replaces `labels` in the subsets of a ServiceResolver by a filter for the pods of these clusters and namespaces.
+pub(super) fn labels_to_filters(
+    subsets: &mut Value,
+    clusters: &BTreeSet<&str>,
+    namespaces: &BTreeSet<&str>,
+) -> Result<(), String> {
     for (name, subset) in subsets.as_object_mut().into_iter().flatten() {
         let Some(labels) = subset.as_object_mut().and_then(|fields| fields.shift_remove("labels")) else { continue };
         let labels: Labels = weft_codec::json::from_value(&labels)
@@ -42,7 +69,8 @@ pub(super) fn labels_to_filters(subsets: &mut Value, cluster: &str, namespaces: 
 
         let mut conditions = Vec::new();
         for (key, value) in &labels {
-            let tags = namespaces.iter().map(|namespace| has_tag(&names::label_tag((cluster, namespace), key, value)));
+            let places = clusters.iter().flat_map(|cluster| namespaces.iter().map(|namespace| (*cluster, *namespace)));
+            let tags = places.map(|place| has_tag(&names::label_tag(place, key, value)));
             conditions.push(format!("({})", tags.collect::<Vec<_>>().join(" or ")));
         }
         if let Some(filter) = subset["filter"].as_str()

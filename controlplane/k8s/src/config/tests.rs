@@ -58,7 +58,7 @@ fn registered(instance: &crate::catalog::Instance, is_ready: bool) -> [TxnOp; 3]
     ]
 }
 
-fn mesh() -> Mesh {
+pub(super) fn mesh() -> Mesh {
     Mesh::new(Scope {
         datacenter: "dc1".into(),
         default_policy: DefaultPolicy::Deny,

@@ -146,7 +146,10 @@ impl<'a> Matcher<'a> {
 
     fn runs(&self, name: &str) -> bool {
         let others = self.cluster.owners.other_names(name);
-        self.running.contains(name) || others.iter().any(|other| self.running.contains(other.as_str()))
+        let mut remote = self.entries.remote.values().flat_map(|service| service.pods());
+        self.running.contains(name)
+            || remote.any(|backend| backend.service == name)
+            || others.iter().any(|other| self.running.contains(other.as_str()))
     }
 
     fn forwards(&self, name: &str) -> bool {

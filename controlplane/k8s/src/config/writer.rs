@@ -4,6 +4,7 @@
 //! servers refuse it, the entries of each source are tried alone, so that one fault stops no other source.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,10 +13,13 @@ use weft_model::config_entry::{KINDS, Kind};
 
 use super::entries::{Entries, EntryKey, Stored, StoredEntry, mentions};
 use super::fields::EntryHeader;
+use super::linked;
+use crate::federation::Federation;
 use crate::http::Error;
 use crate::lenient;
-use crate::names::{self, CLUSTER_META, EXTERNAL_SOURCE, SOURCE_META};
+use crate::names;
 use crate::servers::Servers;
+use crate::settings::Settings;
 
 /// The most sources of which all but one are tried together.
 const SOURCES_MAX: usize = 16;
@@ -37,27 +41,45 @@ struct Change {
 
 pub(super) struct Writer {
     servers: Servers,
-    owner: String,
+    settings: Arc<Settings>,
+    /// The datacenters at the time of the last read.
+    federation: Option<Federation>,
     /// The digest and the modify index of each entry after this process has written it. The servers return entries in
     /// another form, and without private keys, so the entries themselves cannot be compared.
     written: BTreeMap<EntryKey, (String, u64)>,
 }
 
 impl Writer {
-    pub(super) const fn new(servers: Servers, owner: String) -> Self {
-        Self { servers, owner, written: BTreeMap::new() }
+    pub(super) const fn new(servers: Servers, settings: Arc<Settings>) -> Self {
+        Self { servers, settings, federation: None, written: BTreeMap::new() }
     }
 
-    pub(super) async fn read(&self) -> Result<Stored, Error> {
+    pub(super) async fn read(&mut self) -> Result<Stored, Error> {
+        let owner = self.settings.owner();
+        self.federation = Federation::read(&self.servers, &self.settings).await?;
+
         let mut stored = Stored::new();
         for kind in kinds() {
             for document in self.list::<Value>(kind).await? {
                 let header: EntryHeader = lenient::decode(&document);
                 let name = if kind == Kind::Mesh { weft_model::config_entry::MESH_NAME } else { &header.name };
-                stored.insert((kind, name.to_owned()), StoredEntry::read(&document, &self.owner));
+                let entry = match &self.federation {
+                    Some(federation) => linked::read(document, &owner, federation),
+                    None => StoredEntry::read(&document, &owner),
+                };
+                stored.insert((kind, name.to_owned()), entry);
             }
         }
+
+        // The entries of a cluster that has just been linked would look abandoned.
+        if !self.has_same_federation().await? {
+            return Err(Error::Invalid("the datacenters have changed while the entries were read".to_owned()));
+        }
         Ok(stored)
+    }
+
+    pub(super) async fn has_same_federation(&self) -> Result<bool, Error> {
+        Ok(self.federation == Federation::read(&self.servers, &self.settings).await?)
     }
 
     /// Servers that are older than the controller have no entries of the kinds that they do not know.
@@ -152,21 +174,14 @@ impl Writer {
 
     /// The writes of the wanted entries that may differ from the stored ones, followed by the deletions.
     ///
-    /// All are check-and-set operations. Frozen entries, whose resource has a fault, are not deleted.
+    /// All are check-and-set operations.
     fn changes(&self, entries: &Entries<'_>, stored: &Stored) -> Vec<Change> {
         let mut changes = Vec::new();
         let operation = |verb: &str, index: u64, entry: Value| {
             json!({"Config": {"Verb": verb, "Index": index, "Entry": entry}}).to_string()
         };
 
-        for (key, wanted) in &entries.wanted {
-            let mut entry = wanted.fields.clone();
-            entry["Kind"] = json!(key.0);
-            entry["Name"] = json!(key.1);
-            for (name, value) in [(CLUSTER_META, self.owner.as_str()), (SOURCE_META, &wanted.source), EXTERNAL_SOURCE] {
-                entry["Meta"][name] = json!(value);
-            }
-
+        for (key, source, entry) in entries.writes(&self.settings) {
             // An entry is current if this process has written the same content, and nobody has changed it since.
             let digest = names::digest(&entry.to_string(), 32);
             let former = stored.get(key);
@@ -184,23 +199,18 @@ impl Writer {
             }
             changes.push(Change {
                 key: key.clone(),
-                source: wanted.source.clone(),
+                source: source.to_owned(),
                 operation: operation("cas", index, entry),
                 digest: Some(digest),
                 mentions,
             });
         }
 
-        for (key, former) in stored {
-            if entries.wanted.contains_key(key) || entries.frozen.contains(key) {
-                continue;
-            }
-            // An entry without a source belongs to somebody else.
-            let Some(source) = former.source.clone() else { continue };
+        for (key, source, former) in entries.deletions() {
             let operation = operation("delete-cas", former.modify_index, json!({"Kind": key.0, "Name": key.1}));
             changes.push(Change {
                 key: key.clone(),
-                source,
+                source: source.to_owned(),
                 operation,
                 digest: None,
                 mentions: former.mentions.clone(),

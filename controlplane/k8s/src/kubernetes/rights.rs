@@ -29,6 +29,8 @@ pub(crate) enum When {
     NodeProxies,
     /// `connectInject.enabled` and `connectInject.kubeconfigAccess`.
     Access,
+    /// `global.federation.enabled`.
+    Linked,
 }
 
 /// The objects for which the controller needs a right.
@@ -64,7 +66,7 @@ const APPLY: &[&str] = &["get", "create", "patch"];
 /// All rights that the controller can need, each with the setting that requires it.
 pub(crate) fn rights() -> Vec<Right> {
     use Scope::{Cluster, OwnNamespace, OwnObject, SyncNamespace};
-    use When::{Access, Always, Gateways, Ingresses, Inject, NodeProxies, SyncToCatalog};
+    use When::{Access, Always, Gateways, Ingresses, Inject, Linked, NodeProxies, SyncToCatalog};
 
     let right = |when, scope, of: Resource, verbs| Right {
         when,
@@ -98,6 +100,8 @@ pub(crate) fn rights() -> Vec<Right> {
         Right { names: &SECRETS, ..right(Access, Cluster, SECRET, &["create", "patch"]) },
         Right { names: &SECRETS, ..right(Inject, Cluster, SECRET, &["delete"]) },
         right(NodeProxies, Cluster, POD, &["patch"]),
+        // The Services that stand for those of other clusters.
+        right(Linked, Cluster, SERVICE, &["create", "patch", "delete"]),
         // Before an uninstall, a Job with this account stops the controller.
         right(Inject, OwnNamespace, DEPLOYMENT, &["get", "patch"]),
         // The finalizer of a class.

@@ -37,6 +37,7 @@ externalServers.enabled=true|set server.enabled to false
 server.serverCert.secretName=own|global.tls.caCert.secretName
 global.tls.caCert.secretName=own|global.tls.caKey.secretName
 global.federation.joinToken.secretName=own|global.acls.bootstrapToken.secretName
+global.federation.enabled=true|a linked cluster needs server.enabled and meshGateway.enabled
 client.enabled=true,server.exposeGossipAndRPCPorts=true|the same ports of a node
 meshGateway.program=haproxy|meshGateway.program: expected weft or envoy
 server.limits.recommended=yes|server.limits.recommended: expected true, false or null

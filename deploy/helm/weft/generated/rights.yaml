@@ -18,6 +18,7 @@
 - {"when":"access","scope":"cluster","group":"","resource":"secrets","verbs":["create","patch"],"names":["weft-editor","weft-viewer"]}
 - {"when":"inject","scope":"cluster","group":"","resource":"secrets","verbs":["delete"],"names":["weft-editor","weft-viewer"]}
 - {"when":"nodeProxies","scope":"cluster","group":"","resource":"pods","verbs":["patch"]}
+- {"when":"linked","scope":"cluster","group":"","resource":"services","verbs":["create","patch","delete"]}
 - {"when":"inject","scope":"ownNamespace","group":"apps","resource":"deployments","verbs":["get","patch"]}
 - {"when":"inject","scope":"cluster","group":"gateway.networking.k8s.io","resource":"gatewayclasses","verbs":["patch"]}
 - {"when":"gateways","scope":"cluster","group":"","resource":"secrets","verbs":["get"]}

@@ -30,6 +30,7 @@ global:
       secretName: any
       secretKey: any
   federation:
+    enabled: switch
     joinToken:
       secretName: any
       secretKey: any

@@ -28,8 +28,9 @@ and the controller decides them by the table in controlplane/core/model/src/sett
 {{- end -}}
 {{- with $inject.apiGateway.managedGatewayClass.program }}{{ $_ := set $switches "apiGateway.managedGatewayClass.program" . }}{{ end -}}
 {{- with .Values.meshGateway.program }}{{ $_ := set $switches "meshGateway.program" . }}{{ end -}}
-{{- /* A namespace of the mesh may then have services outside this cluster. */ -}}
-{{- if and (or .Values.externalServers.enabled .Values.global.federation.joinToken.secretName) (not (hasKey $switches "allowByDefault")) -}}
+{{- /* A namespace of the mesh may then have services outside this cluster. Linked clusters agree on it. */ -}}
+{{- $federation := .Values.global.federation -}}
+{{- if and (or .Values.externalServers.enabled (and $federation.joinToken.secretName (not $federation.enabled))) (not (hasKey $switches "allowByDefault")) -}}
 {{- $_ := set $switches "allowByDefault" false -}}
 {{- end -}}
 {{- /* This value needs roles, and "helm template" cannot tell whether the installation is new. */ -}}
@@ -72,6 +73,7 @@ repeats the decision in controlplane/k8s/src/bootstrap/defaults.rs. "helm templa
 
 {{- $settings := dict "name" $name "namespace" $namespace "cluster" $global.clusterName "datacenter" $global.datacenter -}}
 {{- $_ := merge $settings (dict "image" $global.image "envoyImage" $global.imageEnvoy) -}}
+{{- if $global.federation.enabled }}{{ $_ = set $settings "isLinked" true }}{{ end -}}
 {{- with $global.imagePullPolicy }}{{ $_ = set $settings "imagePullPolicy" . }}{{ end -}}
 
 {{- $servers := dict "hosts" $external.hosts "httpPort" (int $external.httpsPort) "grpcPort" (int $external.grpcPort) "replicas" 0 -}}

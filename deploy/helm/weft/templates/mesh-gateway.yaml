@@ -10,6 +10,7 @@
 {{- range $key, $value := dict "connect-service-port" $gateway.containerPort "gateway-wan-address-source" $wan.source "gateway-wan-address-static" $wan.static "gateway-wan-port" $wanPort }}
 {{- $_ := set $annotations (printf "consul.hashicorp.com/%s" $key) (toString $value) }}
 {{- end }}
+{{- if .Values.global.federation.enabled }}{{ $_ := set $annotations "consul.hashicorp.com/service-meta-consul-wan-federation" "1" }}{{ end }}
 {{- $program := $gateway.program | default "auto" }}
 {{- if and (eq $program "auto") (lookup "v1" "Namespace" "" "kube-system") }}
 {{- $program = ternary "weft" "envoy" (eq (include "weft.isOn" (list . $gateway.program 3)) "true") }}

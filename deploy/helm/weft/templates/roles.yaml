@@ -1,7 +1,7 @@
 {{/* The roles of the controller, from the list in controlplane/k8s/src/kubernetes/rights.rs. */}}
 {{- $name := include "weft.name" . }}
 {{- $settings := include "weft.settings" . | fromJson }}
-{{- $applies := dict "always" true "inject" $settings.inject.enabled "gateways" (and $settings.inject.enabled $settings.gateways.enabled) "ingresses" (.Values.ingress).enabled "syncToCatalog" $settings.sync.toCatalog "nodeProxies" $settings.inject.nodeProxies "access" (and $settings.inject.enabled (include "weft.isOn" (list . .Values.connectInject.kubeconfigAccess 3))) }}
+{{- $applies := dict "always" true "inject" $settings.inject.enabled "gateways" (and $settings.inject.enabled $settings.gateways.enabled) "ingresses" (.Values.ingress).enabled "syncToCatalog" $settings.sync.toCatalog "linked" $settings.isLinked "nodeProxies" $settings.inject.nodeProxies "access" (and $settings.inject.enabled (include "weft.isOn" (list . .Values.connectInject.kubeconfigAccess 3))) }}
 {{- $rules := dict "cluster" list "ownNamespace" list "syncNamespace" list }}
 {{- range .Files.Get "generated/rights.yaml" | fromYamlArray }}
 {{- if get $applies .when }}

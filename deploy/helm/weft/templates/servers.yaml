@@ -7,6 +7,7 @@
 {{- $_ = set $config "retry_join" (include "weft.serverHosts" . | fromJsonArray) }}
 {{- $_ = set $config "ui_config" (dict "enabled" (not (not (include "weft.enabled" (list . .Values.ui.enabled))))) }}
 {{- with $server.joinAddress }}{{ $_ = set $config "join_addresses" (list .) }}{{ end }}
+{{- if $global.federation.enabled }}{{ $_ = set $config "connect" (dict "enable_mesh_gateway_wan_federation" true) }}{{ end }}
 {{- if $server.awaitRestore }}{{ $_ = set $config "await_restore" true }}{{ end }}
 {{- /* With --reuse-values, the values of an earlier chart lack this map. */}}
 {{- $wanted := $server.limits | default dict }}

@@ -43,7 +43,7 @@ generated/values.yaml, their path.
 {{- $tls := $global.tls -}}
 {{- $issues := or $hasClients (and $hasServers (not .Values.server.serverCert.secretName)) -}}
 {{- $isForeignCertificate := or $isExternal .Values.server.serverCert.secretName -}}
-{{- $isForeignAcl := or $isExternal $global.federation.joinToken.secretName -}}
+{{- $isForeignAcl := or $isExternal (and $global.federation.joinToken.secretName (not $global.federation.enabled)) -}}
 {{- $join := .Values.server.joinAddress -}}
 {{- $joinPort := include "weft.joinPort" . | int -}}
 {{- $address := `^(([\w-]+\.)*[a-zA-Z][\w-]*|((25[0-5]|(2[0-4]|1\d|[1-9]?)\d)\.){3}(25[0-5]|(2[0-4]|1\d|[1-9]?)\d)|\[[0-9a-fA-F:]+\])(:[1-9]\d{0,4})?$` -}}
@@ -83,6 +83,7 @@ generated/values.yaml, their path.
   (list (and $proxies.enabled (not .Values.connectInject.enabled)) "nodeProxy.enabled: the proxies need connectInject.enabled")
   (list (and $proxies.enabled (or (lt (int $proxies.millicores) 10) (lt (int $proxies.mebibytes) 16))) "nodeProxy: expected numbers of at least 10 millicores and 16 mebibytes")
   (list (and (.Values.ingress).enabled (not (and .Values.connectInject.enabled .Values.connectInject.apiGateway.enabled))) "ingress.enabled: the gateway needs connectInject.enabled and connectInject.apiGateway.enabled")
+  (list (and $global.federation.enabled (not (and $hasServers .Values.meshGateway.enabled))) "global.federation.enabled: a linked cluster needs server.enabled and meshGateway.enabled")
   (list (and .Values.meshGateway.enabled (not .Values.connectInject.enabled)) "meshGateway.enabled: the gateways need connectInject.enabled")
 -}}
 {{- if first . }}{{ fail (last .) }}{{ end -}}

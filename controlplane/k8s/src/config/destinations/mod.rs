@@ -6,6 +6,7 @@
 
 mod resolvers;
 mod routers;
+mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use weft_model::settings::PROTOCOLS_FROM_PORT_NAMES;
 
 use super::entries::Entries;
 use super::protocols::{Port, Protocols};
-use super::subsets;
+use super::{linked, subsets};
 use crate::cluster::Cluster;
 use crate::endpoints::Groups;
 use crate::kubernetes::Key;
@@ -211,7 +212,8 @@ impl<'a> Destinations<'a> {
         let mut all = Vec::<Backend>::new();
         for Member { is_whole, mut backend, .. } in self.members(service, port) {
             // The routes of another Service, or of another port, do not apply.
-            let has_other_routes = !backend.tags.is_empty() && self.is_router(&backend.service);
+            let has_other_routes = !backend.tags.is_empty()
+                && (self.is_router(&backend.service) || has_linked_routes(entries, &backend.service));
             if is_whole {
                 backend.start_at = if has_other_routes { Backend::SPLITTER } else { start_at }.to_owned();
             } else if !backend.tags.is_empty() {
@@ -234,13 +236,50 @@ impl<'a> Destinations<'a> {
         for backend in self.plain_backends(service, port) {
             merge(&mut all, backend);
         }
-        all.extend(self.without_pods(service, port));
+
+        // If the pods of other clusters have another identity, intentions would refuse the service of the Service's name.
+        let standbys = standbys::backends(entries, service, port, start_at);
+        let is_likely = |own: &Backend| standbys.first().is_none_or(|standby| standby.service == own.service);
+        if all.is_empty() {
+            all = self.last_pods(entries, service, port, start_at);
+        }
+        if all.is_empty() {
+            all.extend(self.without_pods(service, port).filter(is_likely));
+        }
 
         for backend in &mut all {
             backend.client_affinity = service.spec.session_affinity == SessionAffinity::ClientIp;
             backend.node_local = service.spec.internal_traffic_policy == TrafficPolicy::Local;
         }
+        all.extend(standbys);
         all
+    }
+
+    /// The backends that a linked cluster's Service had before its last pod ended. New pods then get calls even while the
+    /// primary, which stores the resolver, is unreachable.
+    fn last_pods(&self, entries: &mut Entries<'_>, service: &Service, port: u16, start_at: &str) -> Vec<Backend> {
+        let stored = entries.stored.get(&(Kind::ServiceResolver, self.alias(service)));
+        let stored = stored.and_then(|stored| stored.ports.iter().find(|stored| stored.port == port));
+        let Some((stored, selector)) = stored.zip(service.pod_selector()) else { return Vec::new() };
+
+        // After a change of the selector, the previous pods must get no calls.
+        let place = (self.settings.cluster.as_str(), service.namespace());
+        let has_selector = |backend: &Backend| {
+            selector.iter().all(|(key, value)| backend.tags.contains(&names::label_tag(place, key, value)))
+        };
+
+        let mut backends = stored.backends.clone();
+        backends.retain(|backend| linked::has_pods(backend) && has_selector(backend));
+        for backend in &mut backends {
+            if backend.start_at == Backend::ROUTER {
+                start_at.clone_into(&mut backend.start_at);
+            }
+            if !backend.service_subset.is_empty() {
+                backend.service_subset =
+                    subsets::add_for(self.settings, entries, &service.key(), &backend.service).unwrap_or_default();
+            }
+        }
+        backends
     }
 
     /// The service with the name of a Service that has no endpoints. It may have instances on machines, or a failover.
@@ -319,7 +358,7 @@ impl<'a> Destinations<'a> {
         port: u16,
         protocol: &str,
     ) -> Result<String, String> {
-        let name = format!("{}_{protocol}-{port}", self.alias(service));
+        let name = backend_name(&self.alias(service), protocol, port);
         if !entries.wanted.contains_key(&(Kind::ServiceResolver, name.clone())) {
             let mut backends = self.backends(entries, service, port, Backend::SPLITTER);
             if backends.len() > BACKENDS_MAX {
@@ -392,6 +431,16 @@ impl<'a> Destinations<'a> {
     pub(crate) fn alias(&self, service: &Service) -> String {
         format!("{}_{}_{}", self.settings.owner(), service.namespace(), service.name())
     }
+}
+
+/// The name by which routes lead to a port of the Service whose resolver is named `alias`.
+pub(super) fn backend_name(alias: &str, protocol: &str, port: u16) -> String {
+    format!("{alias}_{protocol}-{port}")
+}
+
+/// Whether the router of a service has the routes of a linked cluster's Service.
+fn has_linked_routes(entries: &Entries<'_>, service: &str) -> bool {
+    entries.linked(&(Kind::ServiceRouter, service.to_owned())).is_some_and(|router| router.is_derived())
 }
 
 /// The full names of the services that Services without a selector name in their annotation.

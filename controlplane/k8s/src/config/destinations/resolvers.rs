@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_model::config_entry::{Backend, Kind, VirtualPort};
 
-use super::{ADDRESSES_MAX, Addresses, Destinations, app_protocol};
+use super::{ADDRESSES_MAX, Addresses, Destinations, app_protocol, standbys};
 use crate::config::entries::Entries;
 use crate::config::protocols::Port;
 use crate::config::resources::source;
 use crate::kubernetes::api::{PortRef, Service, ServicePort};
 use crate::kubernetes::resource::SERVICE;
+use crate::names::OFFERED_META;
 use crate::report::Problem;
 
 impl Destinations<'_> {
@@ -40,12 +41,12 @@ impl Destinations<'_> {
                     Err(why) => fault = Some(format!("sidecars cannot call the Service: {why}")),
                 }
             }
-            if let Some(why) = fault {
+            for why in fault.into_iter().chain(self.failover_fault(entries, service)) {
                 problems.push(Problem::of(SERVICE, service, why));
             }
         }
 
-        self.protocols.write(entries, &self.groups);
+        self.protocols.write(entries, &self.groups, self.settings.is_linked);
         (by_name, problems)
     }
 
@@ -58,6 +59,7 @@ impl Destinations<'_> {
                     || self.has_resolver(entries, service)
                     || self.routed.contains_key(&(service.key(), port.number))
                     || !self.members(service, port.number).is_empty()
+                    || !standbys::remote_ports(entries, service, port.number).is_empty()
                     || self.could_select_sidecars(service, port)
                     || self.is_configured_without_pods(entries, service, port.number)
             })
@@ -105,7 +107,9 @@ impl Destinations<'_> {
             self.check_name(service, name)?;
 
             // The Service then stands for all ports of the annotated service.
-            if is_new && self.can_assign_addresses(service, name, known) {
+            let has_standbys =
+                service.tcp_port_numbers().any(|port| !standbys::remote_ports(entries, service, port).is_empty());
+            if is_new && !has_standbys && self.can_assign_addresses(service, name, known) {
                 // A service behind a terminating gateway has no instances in the mesh, so only a resolver lets it have
                 // addresses. `shared` adds an empty one if needed. It fails only if somebody else has written one,
                 // which serves as well.
@@ -149,6 +153,10 @@ impl Destinations<'_> {
         for port in service.tcp_port_numbers() {
             let (protocol, backends) = match self.routed.get(&(service.key(), port)).cloned() {
                 Some((router, protocol)) => {
+                    // Linked clusters call the pods with routes of their own.
+                    if self.is_offered(service) {
+                        self.backend(entries, service, port, &protocol)?;
+                    }
                     let backend =
                         Backend { service: router, start_at: Backend::ROUTER.to_owned(), ..Backend::default() };
                     (protocol, vec![backend])
@@ -159,6 +167,10 @@ impl Destinations<'_> {
         }
 
         let mut fields = json!({"Ports": ports});
+        if self.is_offered(service) {
+            fields["Meta"][OFFERED_META] = json!("true");
+        }
+
         // A port that speaks HTTP only because its Service says so must not get HTTP's default timeout. A negative
         // value turns it off.
         let mut members = ports.iter().flat_map(|port| self.members(service, port.port)).map(|member| member.port);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use weft_model::config_entry::Kind;
 use weft_model::settings::STANDARD_APP_PROTOCOL;
 
-use super::{Destinations, Member, app_protocol, local_name};
+use super::{Destinations, Member, app_protocol, has_linked_routes, local_name, standbys};
 use crate::config::entries::Entries;
 use crate::config::protocols::Port;
 use crate::kubernetes::api::Service;
@@ -98,7 +98,8 @@ impl Destinations<'_> {
         let of_member =
             |member: &Member<'_>| self.protocols.of(entries, member.port).unwrap_or_else(|| declared.to_owned());
         let all: BTreeSet<_> = self.members(service, port).iter().map(of_member).collect();
-        let protocol = all.first().map_or(declared, String::as_str);
+        let remote = standbys::remote_ports(entries, service, port);
+        let protocol = all.first().or(remote.first().map(|(_, port)| &port.protocol)).map_or(declared, String::as_str);
         if all.len() <= 1 && matches!(protocol, "http" | "http2" | "grpc") { protocol } else { "tcp" }.to_owned()
     }
 
@@ -113,6 +114,7 @@ impl Destinations<'_> {
     ) -> (String, bool) {
         if let Some(name) = self.equivalent_service(service, port)
             && !self.is_router(&name)
+            && !has_linked_routes(entries, &name)
             && self.check_owner(service, &name).is_ok()
         {
             let port = Port { service: &name, name: None, is_default: true };
@@ -161,7 +163,8 @@ impl Destinations<'_> {
         let mut whole = self
             .members(service, port)
             .into_iter()
-            .filter(|member| member.is_whole && !self.is_router(member.port.service));
+            .filter(|member| member.is_whole && !self.is_router(member.port.service))
+            .filter(|member| !has_linked_routes(entries, member.port.service));
         whole.try_for_each(|member| entries.check_free(&(Kind::ServiceRouter, member.port.service.to_owned())))
     }
 }

@@ -10,10 +10,13 @@ use super::named_services;
 use crate::cluster::Cluster;
 use crate::config::destinations::represented_by;
 use crate::config::kinds::CUSTOM_KINDS;
+use crate::config::linked::RemoteServices;
+use crate::config::remote_services::local_key;
 use crate::kubernetes::api::Service;
 use crate::kubernetes::watch::in_namespace;
 use crate::kubernetes::{Key, Object};
 use crate::lenient;
+use crate::names::REMOTE_LABEL;
 use crate::pod::selection::{ServiceIndex, target};
 use crate::pod::{NodeState, Workload};
 use crate::settings::Settings;
@@ -82,6 +85,11 @@ impl Lookup {
 
 impl Accounts {
     pub(crate) fn of(settings: &Settings, cluster: &Cluster) -> Self {
+        Self::with_linked(settings, cluster, &RemoteServices::new())
+    }
+
+    /// Includes the accounts behind the Services of the same names in linked clusters.
+    pub(crate) fn with_linked(settings: &Settings, cluster: &Cluster, remote: &RemoteServices) -> Self {
         let mut lookups = BTreeSet::new();
         for kind in CUSTOM_KINDS {
             for resource in cluster.resources(kind) {
@@ -89,19 +97,19 @@ impl Accounts {
                 lookups.extend(named.iter().map(|service| Lookup::new(resource, service)));
             }
         }
-        Self::look_up(settings, cluster, lookups)
+        Self::look_up(settings, cluster, lookups, remote)
     }
 
     /// Whether the same resources have other accounts in a later version of the cluster.
     pub(crate) fn is_outdated(&self, settings: &Settings, cluster: &Cluster) -> bool {
-        *self != Self::look_up(settings, cluster, self.0.keys().cloned().collect())
+        *self != Self::look_up(settings, cluster, self.0.keys().cloned().collect(), &RemoteServices::new())
     }
 
     pub(super) fn behind(&self, resource: &Object, service: &Key) -> Behind {
         self.0.get(&Lookup::new(resource, service)).cloned().unwrap_or_default()
     }
 
-    fn look_up(settings: &Settings, cluster: &Cluster, lookups: BTreeSet<Lookup>) -> Self {
+    fn look_up(settings: &Settings, cluster: &Cluster, lookups: BTreeSet<Lookup>, remote: &RemoteServices) -> Self {
         if lookups.is_empty() {
             return Self::default();
         }
@@ -119,6 +127,18 @@ impl Accounts {
         for namespace in &namespaces {
             pods.add(settings, cluster, &index, namespace);
         }
+        for ((datacenter, key), service) in remote {
+            let local = local_key(datacenter, key);
+            let stands_for_it = cluster.service(&local).is_some_and(|service| service.label(REMOTE_LABEL).is_some());
+            let keys = std::iter::once(key).chain(stands_for_it.then_some(&local));
+
+            for (key, backend) in keys.flat_map(|key| service.pods().map(move |backend| (key, backend))) {
+                pods.by_service.entry(key.clone()).or_default().insert(backend.service.clone());
+                if backend.scope_tag.is_empty() {
+                    pods.shared_elsewhere.insert((key.clone(), backend.service.clone()));
+                }
+            }
+        }
         Self(lookups.iter().map(|lookup| (lookup.clone(), pods.behind(settings, cluster, lookup))).collect())
     }
 }
@@ -128,6 +148,8 @@ struct Pods<'a> {
     /// The pods of each account, with the Services that select them.
     by_account: BTreeMap<String, Vec<(&'a Workload, Vec<&'a Service>)>>,
     by_service: BTreeMap<Key, BTreeSet<String>>,
+    /// The Services that select only some pods of an account in a linked cluster.
+    shared_elsewhere: BTreeSet<(Key, String)>,
 }
 
 impl<'a> Pods<'a> {
@@ -176,7 +198,13 @@ impl<'a> Pods<'a> {
     }
 
     fn account(&self, service: &Key, name: &str) -> Account {
-        let mut account = Account { name: name.to_owned(), ..Account::default() };
+        let is_shared = self.shared_elsewhere.contains(&(service.clone(), name.to_owned()));
+        let mut account = Account {
+            name: name.to_owned(),
+            has_other_pods: is_shared,
+            has_other_servers: is_shared,
+            ..Account::default()
+        };
         for (workload, services) in self.by_account.get(name).into_iter().flatten() {
             let targets = |service: &Service| -> BTreeSet<u16> {
                 service.tcp_ports().filter_map(|port| target(workload, port)).collect()

@@ -230,7 +230,8 @@ fn of_class(settings: &Settings, cluster: &Cluster, class: &IngressClass) -> Vec
 /// The Gateway of a class, with its listener for HTTP. It has the UID of the class, which owns its pods.
 fn gateway(settings: &Settings, class: &IngressClass) -> Gateway {
     let mut gateway = Gateway { metadata: class.metadata.clone(), ..Gateway::default() };
-    gateway.metadata.name = Some(format!("{}-ingress", class.name()));
+    let chosen_name = class.annotation(crate::names::GATEWAY_NAME_ANNOTATION).map(str::to_owned);
+    gateway.metadata.name = Some(chosen_name.unwrap_or_else(|| format!("{}-ingress", class.name())));
     gateway.metadata.namespace = Some(settings.namespace.clone());
 
     let http =
