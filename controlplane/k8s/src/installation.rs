@@ -28,6 +28,11 @@ impl<'a> Installation<'a> {
         Self::only(kubernetes, all, &place, "choose one with --namespace").await
     }
 
+    /// Whether the cluster, or a namespace of it, has any installation.
+    pub(crate) async fn exists(kubernetes: &Kubernetes, namespace: Option<&str>) -> Result<bool, Error> {
+        Ok(!candidates(kubernetes, namespace.unwrap_or_default()).await?.is_empty())
+    }
+
     /// The only installation of the cluster, or else the one whose mesh has a namespace.
     pub(crate) async fn of(kubernetes: &'a Kubernetes, namespace: &str) -> Result<Self, Error> {
         let mut all = candidates(kubernetes, "").await?;

@@ -32,6 +32,7 @@ mod installation;
 pub mod istio;
 mod kubernetes;
 mod lenient;
+pub mod link;
 mod names;
 mod new_ports;
 mod openings;

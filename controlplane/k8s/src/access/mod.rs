@@ -141,7 +141,7 @@ impl Access {
         }
     }
 
-    fn with_management_token(kubernetes: &Kubernetes, settings: &Settings) -> Self {
+    pub(crate) fn with_management_token(kubernetes: &Kubernetes, settings: &Settings) -> Self {
         let source = settings
             .bootstrap_token
             .as_ref()

@@ -45,12 +45,25 @@ pub(crate) async fn read(kubernetes: &Kubernetes, settings: &Settings) -> Result
     Ok(kubernetes.get(&CONFIG_MAP, &settings.own(CONFIG_MAP_SUFFIX)).await?.as_ref().map(began))
 }
 
-/// Like [`read`], and writes a missing record. The controller of an earlier version has left Secrets without the label.
+/// Like [`read`], but a missing record is replaced by the one that the controller will write.
+pub(crate) async fn expected(kubernetes: &Kubernetes, settings: &Settings) -> Result<Release, Error> {
+    match read(kubernetes, settings).await? {
+        Some(first) => Ok(first),
+        None => infer(kubernetes, settings).await,
+    }
+}
+
+/// The controller of an earlier version has left Secrets without the label.
+async fn infer(kubernetes: &Kubernetes, settings: &Settings) -> Result<Release, Error> {
+    Ok(kubernetes.get(&SECRET, &settings.own(CONTROLLER_CA)).await?.as_ref().map_or(Release::CURRENT, began))
+}
+
+/// Like [`read`], and writes a missing record.
 pub(super) async fn record(kubernetes: &Kubernetes, settings: &Settings) -> Result<Release, Error> {
     if let Some(first) = read(kubernetes, settings).await? {
         return Ok(first);
     }
-    let first = kubernetes.get(&SECRET, &settings.own(CONTROLLER_CA)).await?.as_ref().map_or(Release::CURRENT, began);
+    let first = infer(kubernetes, settings).await?;
     let labels = json!({"app.kubernetes.io/name": "weft", LABEL: version(first)});
     let record = json!({"metadata": {"name": settings.own(CONFIG_MAP_SUFFIX).name, "labels": labels}});
     // A replica that was faster has come to the same result.

@@ -11,8 +11,12 @@ use crate::servers::{AclPolicy, Servers};
 use crate::settings::Settings;
 
 pub(crate) const CONTROLLER: &str = "controller";
+/// The suffix of the name of [`policy_for_entries`].
+pub(crate) const ENTRIES: &str = "entries";
 
 const DISCOVER: &str = "node_prefix \"\" { policy = \"read\" }\n";
+
+pub(crate) const AGENT_ROLES: [&str; 3] = ["dns", "client", "backup"];
 
 /// The rules with which the controller writes config entries. Only these apply in the primary of a linked cluster.
 const WRITE_ENTRIES: &str = "service_prefix \"\" { policy = \"write\" intentions = \"write\" }\nmesh = \"write\"\n";
@@ -69,6 +73,12 @@ pub(crate) fn policy_name(settings: &Settings, role: &str) -> String {
 pub(crate) fn policy(settings: &Settings, role: &str) -> Value {
     let rules = rules(role, settings) + &namespace_rules(role);
     json!({"Name": policy_name(settings, role), "Description": description(settings, role), "Rules": rules})
+}
+
+/// The policy that the controller of a linked secondary has in all datacenters.
+pub(crate) fn policy_for_entries(settings: &Settings) -> Value {
+    let rules = format!("{WRITE_ENTRIES}{}", namespace_rules(CONTROLLER));
+    json!({"Name": policy_name(settings, ENTRIES), "Description": description(settings, "config entries"), "Rules": rules})
 }
 
 /// Writes the policy of a role, and creates its token with this secret unless it exists.

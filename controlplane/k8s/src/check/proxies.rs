@@ -32,6 +32,12 @@ impl<'a> Mesh<'a> {
         self.0.settings.servers.replicas == 0
     }
 
+    /// Whether calls to other datacenters need mesh gateways.
+    #[must_use]
+    pub const fn is_linked(&self) -> bool {
+        self.0.settings.is_linked
+    }
+
     /// The user's widest access to the servers.
     ///
     /// # Errors

@@ -42,6 +42,7 @@ const UNTYPED_JSON: &[(&str, &[&str])] = &[
     ("commands/intention/create.rs", &["Permissions"]),
     ("commands/intention/suggest/outside.rs", &["Name", "Sources"]),
     ("commands/k8s/closing.rs", &["Kind", "Name", "Meta", "Sources", "Action", "MutualTLSMode"]),
+    ("commands/k8s/link/plan.rs", &["Meta", "MeshGateway", "Mode", "Protocol", "Ports"]),
     ("commands/operator/policy.rs", &["Outside"]),
     ("commands/operator/defaults/adopt.rs", &["Settings"]),
     ("commands/apply/transaction.rs", &["ModifyIndex"]),

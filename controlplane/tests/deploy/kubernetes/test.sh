@@ -34,6 +34,9 @@ if [ "${1:-}" = full ]; then
     for proxies in sidecars node-proxies; do
         controlplane/tests/deploy/kubernetes/cluster.sh node controlplane/tests/deploy/kubernetes/mixed.sh $proxies
     done
+    for east in running empty; do
+        NODES=1 FAMILIES=ipv4 controlplane/tests/deploy/kubernetes/cluster.sh node controlplane/tests/deploy/kubernetes/link.sh $east
+    done
     WEFT_PROGRAMS=$(controlplane/tests/deploy/kubernetes/programs.sh)
     export WEFT_PROGRAMS
     for test in moving_in node_proxies lost_node flagger; do run node k8s_node::$test --nocapture; done

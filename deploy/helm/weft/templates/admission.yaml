@@ -15,6 +15,9 @@
   (list "sidecars" $mesh $notDisabled .Values.connectInject.failurePolicy)
   (list "gateways" $own (dict "key" "weft.internal/gateway" "operator" "Exists") "Fail") }}
 {{- $validating := dict "resources" $mesh "own-resources" $own }}
+{{- if .Values.global.federation.enabled }}
+{{- $mutating = append $mutating (list "link-test" $own (dict "key" "weft.internal/link-test" "operator" "Exists") "Fail") }}
+{{- end }}
 {{- if $inject.nodeProxies }}
 {{- $mutating = append $mutating (list "node-proxies" $onNode $notDisabled "Fail") }}
 {{- $_ := set $validating "node-resources" $onNode }}

@@ -18,20 +18,20 @@ use crate::commands::apply::transaction::{self, Step, refused};
 const GLOBAL_KINDS: [Kind; 4] = [Kind::ProxyDefaults, Kind::ClusterDefaults, Kind::Mesh, Kind::ExportedServices];
 
 /// A config entry, with the fields that all kinds have.
-type Entry = Json<EntryRow<'static>>;
+pub(crate) type Entry = Json<EntryRow<'static>>;
 
 /// What an import would write.
-pub(super) struct Import {
+pub(crate) struct Import {
     /// Each step creates an entry.
     steps: Vec<Step>,
     /// The plan of the primary for the steps; `None` without steps.
     pub(super) plan: Option<Plan>,
     /// The other entries that the primary lacks, each with the reason.
-    pub(super) left: Vec<String>,
+    pub(crate) left: Vec<String>,
 }
 
 /// The config entries of all lasting kinds. An imported grant would overrule the denials of the whole federation.
-pub(super) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
+pub(crate) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
     let mut all = Vec::new();
     for kind in KINDS.iter().filter(|row| !matches!(row.kind, Kind::Grant | Kind::Canary)) {
         let listed = client.get(format!("/v1/config/{}", kind.name)).read::<Vec<Value>>().await;
@@ -47,7 +47,7 @@ pub(super) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failur
 
 impl Import {
     /// Plans the import of the entries that the primary lacks. Those for all services need `with_global`.
-    pub(super) async fn plan(primary: &Client, entries: &[Entry], with_global: bool) -> Result<Self, Failure> {
+    pub(crate) async fn plan(primary: &Client, entries: &[Entry], with_global: bool) -> Result<Self, Failure> {
         let mut steps = Vec::new();
         let mut left = Vec::new();
         for entry in entries {
@@ -94,7 +94,7 @@ impl Import {
     }
 
     /// Writes all steps or none. Returns the revision; `None` without steps.
-    pub(super) async fn commit(&self, primary: &Client) -> Result<Option<u64>, Failure> {
+    pub(crate) async fn commit(&self, primary: &Client) -> Result<Option<u64>, Failure> {
         if self.steps.is_empty() {
             return Ok(None);
         }
@@ -124,7 +124,7 @@ pub(super) fn reorders_routes(entries: &[Entry]) -> bool {
 }
 
 /// `service-defaults/web`.
-pub(super) fn object(entry: &Entry) -> String {
+pub(crate) fn object(entry: &Entry) -> String {
     format!("{}/{}", entry.typed.kind, name(entry))
 }
 
@@ -133,12 +133,12 @@ fn name(entry: &Entry) -> &str {
     entry.typed.document.name.as_deref().unwrap_or(&entry.typed.kind)
 }
 
-fn is_global(entry: &Entry) -> bool {
+pub(crate) fn is_global(entry: &Entry) -> bool {
     namespace::is_wildcard(name(entry)) || GLOBAL_KINDS.iter().any(|kind| entry.typed.kind == kind.as_str())
 }
 
 /// A config entry without the fields that servers set, which a write would refuse.
-fn writable(entry: &Value) -> Value {
+pub(crate) fn writable(entry: &Value) -> Value {
     let mut entry = entry.clone();
     if let Some(fields) = entry.as_object_mut() {
         fields.retain(|key, _| !matches!(key.as_str(), "CreateIndex" | "ModifyIndex" | "Status"));

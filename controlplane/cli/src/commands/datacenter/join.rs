@@ -175,20 +175,20 @@ async fn import_and_join(client: &Client, primary: &Client, import: &Import) -> 
     }))
 }
 
-async fn join(client: &Client) -> Result<(), ClientError> {
+pub(crate) async fn join(client: &Client) -> Result<(), ClientError> {
     client.post("/v1/weft/federation/join").send().await.map(drop)
 }
 
 /// Fails if the join would. A server of an earlier version has no such check.
-async fn check_join(client: &Client) -> Result<(), Failure> {
+pub(crate) async fn check_join(client: &Client) -> Result<(), Failure> {
     client.post("/v1/weft/federation/check-join").send_optional().await.map(drop).context("Error joining")
 }
 
-async fn default_policy(client: &Client) -> Result<String, Failure> {
+pub(crate) async fn default_policy(client: &Client) -> Result<String, Failure> {
     let answer = client.get("/v1/weft/operator/default-policy").read::<DefaultPolicyDocument<String>>().await;
     Ok(answer.context("Error reading the default intention policy")?.default_policy)
 }
 
-fn list(lines: &[String]) -> String {
+pub(crate) fn list(lines: &[String]) -> String {
     lines.iter().map(|line| format!("\n  {}", printable(line))).collect()
 }

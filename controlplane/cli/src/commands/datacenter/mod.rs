@@ -2,8 +2,8 @@
 
 mod detach;
 mod forget;
-mod import;
-mod join;
+pub(super) mod import;
+pub(super) mod join;
 mod list;
 mod promote;
 mod set_aside;

@@ -1,4 +1,4 @@
-//! The part of `weft k8s check` that asks the servers: connected proxies, `weft lint` and `weft verify`.
+//! The part of `weft k8s check` that asks the servers: connected proxies, other datacenters, `weft lint` and `weft verify`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde::Deserialize;
 use tokio::time::sleep;
+use weft_api::wire::links::Links;
 use weft_client::env::Env;
 use weft_client::failure::Failure;
 use weft_client::{Client, HttpFlags};
@@ -71,6 +72,7 @@ pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, dept
 
     let mut lines = vec![line(CONNECTED, disconnected(&mesh, &client).await)];
     if depth >= Depth::Lint {
+        lines.extend(federation(&mesh, &client).await);
         lines.push(line("no machine has lost the servers", lost_agents(&client).await));
         lines.push(line("lint finds no mistake", mistakes(&client).await));
     }
@@ -79,6 +81,13 @@ pub(super) async fn check(kubernetes: &Kubernetes, namespace: Option<&str>, dept
         lines.push(line("nobody bypasses a sidecar, and allowed calls arrive", probe(&mesh, &client).await));
     }
     lines
+}
+
+/// Checks only the links, because a controller fails without its primary.
+pub(super) async fn broken_link(kubernetes: &Kubernetes, namespace: Option<&str>, env: &Env) -> Option<Line> {
+    let mesh = Mesh::find(kubernetes, namespace).await.ok()??;
+    let (client, _forwarder) = connect(&mesh, env).await.ok()?;
+    federation(&mesh, &client).await.filter(|line| line.finding.is_some())
 }
 
 async fn connect(mesh: &Mesh<'_>, env: &Env) -> Result<(Client, Option<Forwarder>), NoAccess> {
@@ -113,6 +122,27 @@ async fn disconnected(mesh: &Mesh<'_>, client: &Client) -> Result<Option<Finding
     let remedy =
         "see \"weft proxies --all\" and the proxy's log; if its token is revoked or not found, replace the pod";
     Ok(finding(details, Vec::new(), remedy))
+}
+
+/// `None` for a datacenter that is meant to be alone.
+async fn federation(mesh: &Mesh<'_>, client: &Client) -> Option<Line> {
+    const TITLE: &str = "the links to other datacenters work";
+
+    let links: Links = match client.get(super::link::LINKS).read().await {
+        Ok(links) => links,
+        Err(error) => return mesh.is_linked().then(|| line(TITLE, Err(Failure::new(error)))),
+    };
+    let faults = super::link::faults(&links, mesh.is_linked());
+
+    let mut warnings = Vec::new();
+    if links.datacenters.len() < 2 && faults.is_empty() {
+        if !mesh.is_linked() {
+            return None;
+        }
+        warnings.push("global.federation.enabled is set, but no cluster is linked".to_owned());
+    }
+    let remedy = "run this check in the other cluster too, see \"weft datacenter list\", and finish a link with \"weft k8s link\"";
+    Some(line(TITLE, Ok(finding(faults, warnings, remedy))))
 }
 
 /// Warns of each agent whose heartbeats are missing, because its services get no calls.
@@ -167,6 +197,9 @@ fn probe_finding(results: &[CheckResult], running: &BTreeSet<ServiceName>) -> Op
             Outcome::Failed | Outcome::Unknown => warnings.push(verify::headline(result)),
         }
     }
+    // Each path through mesh gateways has a result of its own.
+    failures.dedup();
+    warnings.dedup();
     finding(failures, warnings, "\"weft verify SERVICE\" shows the fix for each")
 }
 

@@ -78,6 +78,8 @@ pub(super) async fn until_healthy(
         // A broken control plane would explain each failure of these checks.
         if !has_failed(&lines) {
             lines.extend(calls::check(kubernetes, namespace, depth, env).await);
+        } else if depth >= Depth::Lint {
+            lines.extend(calls::broken_link(kubernetes, namespace, env).await);
         }
 
         let Some(failed) = lines.iter().find(|line| is_failure(line)) else { return lines };

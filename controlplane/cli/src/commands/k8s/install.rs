@@ -15,6 +15,9 @@ use super::calls::Depth;
 use super::check::{has_failed, text, until_healthy};
 use crate::output;
 
+/// The command of Helm that installs a release, or changes some of its values.
+pub(super) const UPGRADE: &[&str] = &["upgrade", "--install", "--create-namespace", "--reset-then-reuse-values"];
+
 /// Install or upgrade weft in Kubernetes with the Helm chart of this version, and wait until it works
 ///
 /// The command needs the program helm. An upgrade keeps the values that were set before.
@@ -93,7 +96,7 @@ impl Install {
         }
 
         self.end_refused_uninstall().await?;
-        self.helm(&["upgrade", "--install", "--create-namespace", "--reset-then-reuse-values"]).await?;
+        self.helm(UPGRADE).await?;
         if self.wait.is_zero() {
             return Ok(DONE);
         }
@@ -118,16 +121,23 @@ impl Install {
 
     /// Runs a command of Helm with the chart and the values.
     async fn helm(&self, command: &[&str]) -> Result<(), Failure> {
-        let dir = tempfile::tempdir()
-            .and_then(|dir| chart::write(dir.path()).map(|()| dir))
-            .context("cannot write the chart")?;
-        let mut helm = self.context.helm(command, &self.namespace);
-        for file in &self.values {
-            helm.arg("--values").arg(file);
-        }
-        helm.args(self.set.iter().map(|value| format!("--set={value}"))).arg("--").arg(&self.name).arg(dir.path());
-        run_helm(&mut helm).await
+        run_with_chart(self.context.helm(command, &self.namespace), &self.name, &self.values, &self.set).await
     }
+}
+
+pub(super) async fn run_with_chart(
+    mut helm: Command,
+    release: &str,
+    files: &[PathBuf],
+    set: &[String],
+) -> Result<(), Failure> {
+    let dir =
+        tempfile::tempdir().and_then(|dir| chart::write(dir.path()).map(|()| dir)).context("cannot write the chart")?;
+    for file in files {
+        helm.arg("--values").arg(file);
+    }
+    helm.args(set.iter().map(|value| format!("--set={value}"))).arg("--").arg(release).arg(dir.path());
+    run_helm(&mut helm).await
 }
 
 /// Helm prints its own output.

@@ -7,6 +7,7 @@ mod cni;
 mod controller;
 mod convert;
 mod install;
+mod link;
 mod login;
 pub(super) mod prober;
 mod uninstall;
@@ -34,6 +35,9 @@ pub(crate) enum K8s {
     Convert(convert::Convert),
     DefaultDeny(closing::DefaultDeny),
     Install(install::Install),
+    Link(link::Link),
+    #[command(hide = true)]
+    LinkTest(link::LinkTest),
     Login(login::Login),
     Prober(prober::Prober),
     RequireMtls(closing::RequireMtls),
@@ -52,6 +56,8 @@ impl K8s {
             Self::RequireMtls(require) => run_async(require.run(env)),
             Self::Uninstall(uninstall) => run_async(uninstall.run()),
             Self::Install(install) => run_async(install.run(env)),
+            Self::Link(link) => run_async(Box::pin(link.run(env))),
+            Self::LinkTest(test) => run_async(test.run()),
             Self::Login(login) => run_async(login.run(env)),
             Self::Prober(_) => run_async(prober::Prober::run(env)),
             Self::Status(status) => run_async(status.run()),

@@ -1,0 +1,337 @@
+//! What a link would do, and what prevents it. No IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use weft_api::wire::datacenters::{DatacenterRole, Overview};
+use weft_k8s::link::{Facts, is_derived};
+use weft_model::config_entry::Kind;
+use weft_model::feature::LINKED_CLUSTERS;
+use weft_model::names::namespace::{DEFAULT, split};
+
+use crate::commands::datacenter::import::{Entry, is_global, object, writable};
+
+/// What a cluster has.
+#[derive(Default)]
+pub(super) struct Inventory {
+    pub(super) context: String,
+    pub(super) facts: Facts,
+    pub(super) servers: Servers,
+    pub(super) overview: Overview,
+    pub(super) entries: Vec<Entry>,
+    pub(super) default_policy: String,
+    /// The policies, roles and global tokens of users.
+    pub(super) acl_objects: Vec<String>,
+    pub(super) has_peers: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Servers {
+    #[default]
+    NotInstalled,
+    /// A secondary has no management token until the primary accepts its controller.
+    RefuseToken,
+    AtLevel(u32),
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<String>,
+    pub(super) notes: Vec<String>,
+    /// What the primary's data replaces in the secondary.
+    pub(super) losses: Vec<String>,
+    pub(super) obstacles: Vec<String>,
+}
+
+impl Inventory {
+    /// Whether this is a secondary whose tokens work.
+    pub(super) fn is_accepted(&self) -> bool {
+        self.overview.role.is(DatacenterRole::Secondary)
+    }
+
+    fn knows(&self, other: &Self) -> bool {
+        self.overview.others.iter().any(|known| known.name.as_str() == other.facts.datacenter)
+    }
+
+    fn has_other_members(&self) -> bool {
+        self.overview.others.iter().any(|known| !known.role.is(DatacenterRole::Independent))
+    }
+}
+
+impl Plan {
+    pub(super) fn new(primary: &Inventory, secondary: &Inventory, uses_manifests: bool) -> Self {
+        let mut plan = Self::default();
+        plan.add_steps(primary, secondary);
+        for side in [primary, secondary] {
+            plan.check_installation(side, uses_manifests);
+        }
+        plan.check_roles(primary, secondary);
+
+        if matches!(secondary.servers, Servers::AtLevel(_)) && !(secondary.is_accepted() && secondary.facts.is_linked) {
+            plan.compare_namespaces(primary, secondary);
+        }
+        if matches!(secondary.servers, Servers::AtLevel(_)) && !secondary.is_accepted() {
+            plan.compare_data(primary, secondary);
+        }
+        plan
+    }
+
+    fn add_steps(&mut self, primary: &Inventory, secondary: &Inventory) {
+        let [first, second] = [primary, secondary].map(|side| &side.context);
+        let name = &secondary.facts.datacenter;
+        let steps = [
+            (
+                !primary.facts.is_linked,
+                format!("{first}: run mesh gateways, and restart the servers and the controller"),
+            ),
+            (secondary.servers == Servers::NotInstalled, format!("{second}: install weft as the datacenter {name}")),
+            (primary.facts.has_acls, format!("{first}: let the controller of {name} write config entries")),
+            (!secondary.facts.is_linked, format!("{second}: run mesh gateways")),
+            (!primary.knows(secondary), format!("{second}: restart the servers with a join token")),
+            (
+                !secondary.is_accepted(),
+                format!("{second}: copy the config entries to {}, and become its secondary", primary.facts.datacenter),
+            ),
+            (true, "call each cluster from a temporary pod in the other".to_owned()),
+        ];
+        self.steps.extend(steps.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, step)| step));
+    }
+
+    fn check_installation(&mut self, side: &Inventory, uses_manifests: bool) {
+        let context = &side.context;
+        match side.servers {
+            Servers::AtLevel(level) if level < LINKED_CLUSTERS => {
+                self.obstacles.push(format!("upgrade weft in {context} to this version first"))
+            }
+            Servers::NotInstalled if uses_manifests => {
+                self.obstacles.push(format!("install weft in {context} first, with a global.datacenter of its own"))
+            }
+            Servers::NotInstalled | Servers::RefuseToken | Servers::AtLevel(_) => {}
+        }
+        if side.facts.release.is_none() && !side.facts.is_linked && !uses_manifests {
+            self.obstacles.push(format!("weft is no release of Helm in {context}: use --manifests"));
+        }
+    }
+
+    fn check_roles(&mut self, primary: &Inventory, secondary: &Inventory) {
+        let [first, second] = [primary, secondary].map(|side| &side.context);
+        let name = &secondary.facts.datacenter;
+        let has_other_primary = secondary.has_other_members()
+            && !secondary.overview.primary.is_empty()
+            && secondary.overview.primary.as_str() != primary.facts.datacenter;
+        let has_mode = primary.entries.iter().any(|entry| {
+            entry.typed.kind == Kind::ProxyDefaults.as_str() && entry.raw["MeshGateway"]["Mode"].is_string()
+        });
+        let has_third = primary.overview.others.iter().any(|other| other.name.as_str() != name);
+        let has_own_defaults = primary.entries.iter().any(|entry| {
+            entry.typed.kind == Kind::ProxyDefaults.as_str()
+                && entry.raw["Meta"][weft_model::txn::KUBERNETES_OWNER].is_null()
+        });
+
+        let checks = [
+            (
+                *name == primary.facts.datacenter,
+                format!(
+                    "both datacenters are named {name}, and a name cannot change: uninstall weft from {second} with its volumes \
+                     and Secrets, and this command installs it again with the name from --name"
+                ),
+            ),
+            (primary.servers == Servers::RefuseToken, format!("the servers of {first} refuse its management token")),
+            (
+                primary.is_accepted(),
+                format!("{first} is a secondary: name the context of {} first", primary.overview.primary),
+            ),
+            (
+                has_other_primary,
+                format!("{second} belongs to a federation with the primary {}", secondary.overview.primary),
+            ),
+            (
+                primary.knows(secondary) && !secondary.knows(primary) && secondary.servers != Servers::RefuseToken,
+                format!(
+                    "{first} knows another cluster as {name}: if that is gone, run \"weft datacenter forget {name}\" in {first}"
+                ),
+            ),
+            (
+                secondary.knows(primary) && !primary.knows(secondary),
+                format!(
+                    "{first} has forgotten {name}: run \"weft datacenter forget --force {}\" in {second}",
+                    primary.facts.datacenter
+                ),
+            ),
+            (
+                primary.facts.has_acls != secondary.facts.has_acls,
+                "both clusters need the same global.acls.manageSystemACLs".to_owned(),
+            ),
+            (
+                !has_mode && (has_third || has_own_defaults),
+                format!(
+                    "set MeshGateway.Mode to local in the proxy-defaults of {first}, which applies to the calls between all its datacenters"
+                ),
+            ),
+        ];
+        self.obstacles.extend(checks.into_iter().filter(|(applies, _)| *applies).map(|(_, obstacle)| obstacle));
+    }
+
+    /// A namespace that one cluster has closed is closed in both, which would stop calls in the other.
+    fn compare_namespaces(&mut self, primary: &Inventory, secondary: &Inventory) {
+        for (namespace, ours) in &primary.facts.namespaces {
+            let Some(theirs) = secondary.facts.namespaces.get(namespace) else { continue };
+            if ours.is_mirrored != theirs.is_mirrored {
+                self.obstacles.push(format!("only one cluster mirrors the namespace {namespace}, so its services have other identities: give both the same label weft.internal/namespace"));
+            } else if ours.allows_by_default != theirs.allows_by_default {
+                let open = if ours.allows_by_default { &primary.context } else { &secondary.context };
+                self.obstacles.push(format!(
+                    "only {open} allows calls to the namespace {namespace} without an intention: run \"weft k8s default-deny {namespace}\" there"
+                ));
+            }
+        }
+    }
+
+    fn compare_data(&mut self, primary: &Inventory, secondary: &Inventory) {
+        let [first, second] = [primary, secondary].map(|side| &side.context);
+        let [ours, theirs] = [primary, secondary]
+            .map(|side| BTreeMap::from_iter(side.entries.iter().map(|entry| (object(entry), entry))));
+
+        for (name, entry) in &theirs {
+            let is_derived = is_derived(&entry.raw);
+            match ours.get(name) {
+                Some(_) if is_derived && entry.typed.kind == Kind::ApiGateway.as_str() => self.obstacles.push(format!(
+                    "both clusters have the {name}: rename one Gateway, or give one IngressClass the annotation weft.internal/gateway-name"
+                )),
+                Some(other)
+                    if is_derived
+                        && other.raw["Protocol"] != entry.raw["Protocol"]
+                        && other.raw["Protocol"].is_string() =>
+                {
+                    self.losses.push(format!("the protocol of {name}, which differs in {first}"));
+                }
+                _ if is_derived => {}
+                Some(other) if settings(other) != settings(entry) => {
+                    self.losses.push(format!("{name}, which differs in {first}"))
+                }
+                None if is_mesh_wide(entry) => self.obstacles.push(format!(
+                    "{name} of {second} would apply to both clusters: apply it in {first} too, or delete it"
+                )),
+                Some(_) | None => {}
+            }
+        }
+
+        self.losses.extend(
+            secondary
+                .acl_objects
+                .iter()
+                .filter(|object| !primary.acl_objects.contains(object) && !object.contains(&primary.facts.owner))
+                .cloned(),
+        );
+        if secondary.default_policy != primary.default_policy {
+            self.losses.push(format!("the default intention policy, {}", secondary.default_policy));
+        }
+        if secondary.has_peers {
+            self.losses.push("its peerings, until they get new tokens".to_owned());
+        }
+
+        for (own, other, side) in [(&ours, &theirs, secondary), (&theirs, &ours, primary)] {
+            let is_felt = |entry: &Entry| is_mesh_wide(entry) || side.facts.namespaces.contains_key(namespace(entry));
+            let new = own.iter().filter(|(name, entry)| {
+                !is_derived(&entry.raw) && is_felt(entry) && other.get(*name).is_none_or(|entry| is_derived(&entry.raw))
+            });
+            self.notes.extend(new.map(|(name, _)| format!("{name} will also apply in {}", side.context)));
+        }
+        if !secondary.facts.namespaces.is_empty() {
+            self.notes.push(format!(
+                "all proxies in {second} get new certificates at once, so its calls can fail for a moment"
+            ));
+        }
+    }
+}
+
+/// The entries that the primary lacks. The resolvers of Services come last, because nothing depends on them.
+pub(super) fn to_import(mut entries: Vec<Entry>, present: &[Entry]) -> Vec<Entry> {
+    let present = BTreeSet::from_iter(present.iter().map(object));
+    entries.retain(|entry| !present.contains(&object(entry)));
+    entries.sort_by_key(|entry| entry.raw.get("Ports").is_some());
+    entries
+}
+
+fn namespace(entry: &Entry) -> &str {
+    split(entry.typed.document.name.as_deref().unwrap_or_default()).0
+}
+
+fn is_mesh_wide(entry: &Entry) -> bool {
+    is_global(entry) && matches!(namespace(entry), DEFAULT | "*")
+}
+
+/// An entry without what its controller has added for the link.
+fn settings(entry: &Entry) -> Value {
+    let mut settings = writable(&entry.raw);
+    settings["Meta"] = Value::Null;
+    if entry.typed.kind == Kind::ProxyDefaults.as_str() && settings["MeshGateway"]["Mode"].is_null() {
+        settings["MeshGateway"]["Mode"] = "local".into();
+    }
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use weft_k8s::link::Namespace;
+    use weft_model::txn::KUBERNETES_SOURCE;
+
+    use super::*;
+
+    fn cluster(name: &str, entries: &[(&str, &str, &str, &str)]) -> Inventory {
+        let entry = |(kind, name, source, protocol): &(_, _, _, _)| {
+            Entry::of(json!({"Kind": kind, "Name": name, "Protocol": protocol, "Meta": {KUBERNETES_SOURCE: source}}))
+                .unwrap()
+        };
+        let namespaces = [("shop".to_owned(), Namespace { allows_by_default: true, is_mirrored: true })].into();
+        Inventory {
+            context: name.to_owned(),
+            facts: Facts {
+                datacenter: name.to_owned(),
+                release: Some("weft".to_owned()),
+                namespaces,
+                ..Facts::default()
+            },
+            servers: Servers::AtLevel(LINKED_CLUSTERS),
+            entries: entries.iter().map(entry).collect(),
+            ..Inventory::default()
+        }
+    }
+
+    #[test]
+    fn only_a_differing_resource_is_lost() {
+        let defaults = |protocol| [("service-defaults", "shop/api", "ServiceDefaults shop/api", protocol)];
+        let plan = |theirs: &[_]| Plan::new(&cluster("west", &defaults("http")), &cluster("east", theirs), false);
+
+        let equal = plan(&defaults("http"));
+        assert!(equal.losses.is_empty() && equal.obstacles.is_empty());
+        assert_eq!(plan(&defaults("grpc")).losses, ["service-defaults/shop/api, which differs in west"]);
+        assert_eq!(plan(&[]).notes[0], "service-defaults/shop/api will also apply in east");
+    }
+
+    #[test]
+    fn what_would_stop_calls_is_an_obstacle() {
+        let gateway = [("api-gateway", "shop/edge", "Gateway shop/edge", "")];
+        let with_shop = |allows_by_default, is_mirrored| {
+            let mut east = cluster("east", &[]);
+            east.facts.namespaces.insert("shop".to_owned(), Namespace { allows_by_default, is_mirrored });
+            east
+        };
+
+        for (secondary, expected) in [
+            (cluster("west", &[]), "both datacenters are named west"),
+            (Inventory { servers: Servers::AtLevel(13), ..cluster("east", &[]) }, "upgrade weft in east"),
+            (with_shop(false, true), "only west allows calls to the namespace shop"),
+            (with_shop(true, false), "only one cluster mirrors"),
+            (cluster("east", &gateway), "both clusters have the api-gateway/shop/edge"),
+            (
+                cluster("east", &[("service-intentions", "*/*", "ServiceIntentions weft/all", "")]),
+                "would apply to both",
+            ),
+        ] {
+            let Plan { obstacles, .. } = Plan::new(&cluster("west", &gateway), &secondary, false);
+            assert!(obstacles.len() == 1 && obstacles[0].contains(expected), "{expected}: {obstacles:?}");
+        }
+    }
+}
