@@ -77,9 +77,12 @@ pub(crate) async fn verify(call: ApiCall) -> ApiResult {
         return Err(ApiError::bad_request("name is missing: expected the name of a service").field("name"));
     }
 
-    let busy = |_| ApiError::new(StatusCode::TOO_MANY_REQUESTS, "Too many verifications are running: try again");
-    let _running = RUNNING.try_acquire().map_err(busy)?;
+    // One verification in another datacenter asks about many calls at once, so these wait for their turn.
     let deadline = Instant::now() + time_max;
+    let patience = if matches!(calls, Calls::Arriving(..)) { time_max / 2 } else { Duration::ZERO };
+    let Ok(Ok(_running)) = tokio::time::timeout(patience, RUNNING.acquire()).await else {
+        return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "Too many verifications are running: try again"));
+    };
 
     let listed = proxies::all(&call, Arc::clone(&state), StreamsQuery::default()).await?;
     let with_id = |row: ProxyRow| (ProxyId { node: row.node.clone(), id: row.id.clone() }, row);
