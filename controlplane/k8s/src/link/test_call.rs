@@ -24,16 +24,21 @@ use crate::pod::annotations;
 const NAME: &str = "weft-link-test";
 /// In the namespace of weft, only a pod with this label gets a sidecar.
 const LABEL: &str = "weft.internal/link-test";
+/// The annotation with the ID of a run of the command. The pod reads it from a file, and calls only until it has an answer
+/// for that run, because calls while the other pod starts or ends would count as errors of the mesh.
+const SIGNAL: &str = "link-test.weft.internal/call";
+const SIGNAL_FOLDER: &str = "/link-test";
+const SIGNAL_FILE: &str = "call";
 const PORT: u16 = 8080;
 const UPSTREAM_PORT: u16 = 5000;
 
 /// A pod that an interrupted command leaves behind ends after this many seconds.
 const LIFETIME: u32 = 900;
 
-/// The program of the pod. It prints the answer to each call as a JSON string, which is empty if the call has failed.
+/// The program of the pod. It prints JSON strings: an empty one, and then the ID of each run with its answer.
 ///
 /// # Errors
-/// The port cannot be opened.
+/// The port or the file of the signal cannot be opened.
 pub async fn run_test_pod(datacenter: &str, print: impl Fn(&str)) -> std::io::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, PORT)).await?;
     let answering = async {
@@ -43,10 +48,21 @@ pub async fn run_test_pod(datacenter: &str, print: impl Fn(&str)) -> std::io::Re
         }
     };
     let calling = async {
+        print(&json!("").to_string());
+        let mut answered = String::new();
         loop {
-            let answer = timeout(Duration::from_secs(5), call()).await.ok().and_then(Result::ok);
-            print(&json!(answer.unwrap_or_default()).to_string());
             sleep(Duration::from_secs(1)).await;
+            let run = std::fs::read_to_string(format!("{SIGNAL_FOLDER}/{SIGNAL_FILE}"))?;
+            if run == answered {
+                continue;
+            }
+
+            if let Ok(Ok(answer)) = timeout(Duration::from_secs(5), call()).await
+                && !answer.is_empty()
+            {
+                print(&json!(format!("{run} {answer}")).to_string());
+                answered = run;
+            }
         }
     };
     tokio::select! {
@@ -64,8 +80,8 @@ async fn call() -> std::io::Result<String> {
 
 #[allow(clippy::missing_errors_doc, reason = "each method fails if the API server does")]
 impl Member<'_> {
-    /// Starts the test pod if it is missing. Fails unless the pod of the other cluster has answered its latest call.
-    pub async fn test_call(&self, other: &Self) -> Result<(), Error> {
+    /// Starts the test pod if it is missing. Fails until it runs.
+    pub async fn start_test_pod(&self, other: &Self) -> Result<(), Error> {
         let kubernetes = self.installation.kubernetes;
         let key = self.test_key();
         let other_namespace = other.mesh_namespace().await?;
@@ -98,11 +114,30 @@ impl Member<'_> {
             return Err(not_started());
         }
 
-        let log = kubernetes.read::<String>(&format!("{}/log?container=test&tailLines=1", POD.path_of(&key))).await;
-        if unless(StatusCode::BAD_REQUEST, log)?.ok_or_else(not_started)? == other.facts.datacenter {
+        self.latest_answer().await?.map(drop).ok_or_else(not_started)
+    }
+
+    /// The full name of the test pod's service.
+    pub async fn test_service(&self) -> Result<String, Error> {
+        Ok(format!("{}/{NAME}", self.mesh_namespace().await?))
+    }
+
+    /// Lets the test pod call. Fails unless the pod of the other cluster has answered in this `run` of the command.
+    pub async fn test_call(&self, other: &Self, run: &str) -> Result<(), Error> {
+        let key = self.test_key();
+        let signal = json!({"metadata": {"annotations": {SIGNAL: run}}});
+        self.installation.kubernetes.merge_by_name(&POD, &key, signal).await?;
+
+        if self.latest_answer().await? == Some(format!("{run} {}", other.facts.datacenter)) {
             return Ok(());
         }
         Err(Error::Invalid(format!("the pod {key} gets no answer from {}", other.facts.datacenter)))
+    }
+
+    /// `None` if the container has not started.
+    async fn latest_answer(&self) -> Result<Option<String>, Error> {
+        let path = format!("{}/log?container=test&tailLines=1", POD.path_of(&self.test_key()));
+        unless(StatusCode::BAD_REQUEST, self.installation.kubernetes.read(&path).await)
     }
 
     /// Deletes the pod, and then its account. Fails while the pod still exists.
@@ -142,10 +177,14 @@ impl Member<'_> {
         container["name"] = json!("test");
         container["command"] = json!(["weft", "k8s", "link-test", self.facts.datacenter]);
         container["ports"] = json!([{"containerPort": PORT}]);
+        container["volumeMounts"] = json!([{"name": "signal", "mountPath": SIGNAL_FOLDER}]);
+        let signal =
+            json!({"path": SIGNAL_FILE, "fieldRef": {"fieldPath": format!("metadata.annotations['{SIGNAL}']")}});
 
         let mut spec =
             copied("/template/spec", &["imagePullSecrets", "nodeSelector", "securityContext", "tolerations"]);
         spec["containers"] = json!([container]);
+        spec["volumes"] = json!([{"name": "signal", "downwardAPI": {"items": [signal]}}]);
         spec["serviceAccountName"] = json!(NAME);
         spec["activeDeadlineSeconds"] = json!(LIFETIME);
         spec["terminationGracePeriodSeconds"] = json!(1);

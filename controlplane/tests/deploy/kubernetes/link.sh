@@ -119,7 +119,9 @@ for cluster in west east; do $cluster -n weft scale deployment weft-mesh-gateway
 for cluster in west east; do until_ok prints 'fail +the links' weft k8s check --context $cluster --no-probes; done
 for cluster in west east; do $cluster -n weft scale deployment weft-mesh-gateway --replicas 2; done
 until_ok operator check
-weft stat --context west --datacenter east >/dev/null
+
+# The test calls of the link have left no errors behind.
+weft stat --context west --datacenter east
 
 # The detachment works from either side.
 [ "$1" = running ] && side=west || side=east

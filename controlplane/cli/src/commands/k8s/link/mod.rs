@@ -271,9 +271,16 @@ impl Link {
     async fn verify(&self, primary: &Side<'_>, secondary: &Side<'_>) -> CommandResult {
         until(self.wait.0, async || secondary.has_copy().await).await?;
 
+        let run = uuid::Uuid::new_v4().to_string();
         let both_ways = async || {
-            let (there, back) =
-                tokio::join!(primary.member.test_call(&secondary.member), secondary.member.test_call(&primary.member));
+            let (first, second) =
+                tokio::join!(primary.expect_test_call(secondary), secondary.expect_test_call(primary));
+            first.and(second)?;
+
+            let (there, back) = tokio::join!(
+                primary.member.test_call(&secondary.member, &run),
+                secondary.member.test_call(&primary.member, &run)
+            );
             there.context(&self.primary).and(back.context(&self.secondary))
         };
         let stopped = stop_signal()?;

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
 use weft_api::wire::datacenters::{Other, Overview};
+use weft_api::wire::intention::CheckAnswer;
 use weft_api::wire::links::Links;
 use weft_client::env::Env;
 use weft_client::failure::{Context, Failure};
@@ -15,6 +17,7 @@ use weft_client::{Client, ClientError, HttpFlags, non_empty};
 use weft_k8s::Kubernetes;
 use weft_k8s::access::Forwarder;
 use weft_k8s::link::{Facts, Member};
+use weft_model::names::namespace::split;
 
 use super::plan::{Inventory, Servers};
 use super::{LINKS, Link, credentials};
@@ -210,6 +213,28 @@ impl Side<'_> {
             "the servers of {} do not reach the mesh gateways of {name}: {error}",
             self.facts().datacenter
         )))
+    }
+
+    /// Starts the test pod, and checks that the servers would let the caller's pod reach it.
+    pub(super) async fn expect_test_call(&self, caller: &Self) -> Result<(), Failure> {
+        let context = self.cluster.context;
+        self.member.start_test_pod(&caller.member).await.context(context)?;
+        let service = self.member.test_service().await.context(context)?;
+        let source = caller.member.test_service().await.context(caller.cluster.context)?;
+
+        let (namespace, name) = split(&service);
+        let health = self.client.get(format!("/v1/health/connect/{name}")).param("ns", namespace);
+        let healthy: Vec<IgnoredAny> = health.param("passing", "true").read().await.context(context)?;
+        if healthy.is_empty() {
+            return Err(Failure::new(format!("{context}: the service {service} is not healthy yet")));
+        }
+
+        let check = self.client.get("/v1/connect/intentions/check").param("source", source.as_str());
+        let answer: CheckAnswer = check.param("destination", service.as_str()).read().await.context(context)?;
+        if answer.allowed != Some(true) {
+            return Err(Failure::new(format!("{context}: no intention allows the call to {service} yet")));
+        }
+        Ok(())
     }
 
     /// Checks that a secondary has copied its primary, and has its own management token again.
