@@ -67,9 +67,10 @@ image: dist ## build the container image (OCI layout, for Docker and Podman) and
 release: setup ## build and test package, archive and image, also for arm64 unless ARM64=0; FULL=1: reproducible build, cargo install
 	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
 
-install: setup ## build and install the optimized binary, completions, man pages and the manual into PREFIX (/usr/local); DESTDIR=
+install: setup ## build and install the optimized binary, its manual and Envoy into PREFIX (/usr/local); DESTDIR= leaves out Envoy
 	@scripts/build-optimized.sh weft
 	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
+	@$(if $(DESTDIR),,scripts/install-envoy.sh "$(or $(PREFIX),/usr/local)")
 
 manual: build ## build the site of the manual, with search, and print the path of its first page
 	@$(ENV); scripts/manual.sh "$$CARGO_TARGET_DIR/debug/weft" "$$WEFT_CACHE/manual"; echo "built $$WEFT_CACHE/manual/index.html"

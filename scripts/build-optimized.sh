@@ -14,7 +14,7 @@ cores=${CARGO_BUILD_JOBS:-$(nproc)}
 minutes=$(((cpu_minutes + cores - 1) / cores))
 [ "$minutes" -ge $serial_minutes ] || minutes=$serial_minutes
 echo "building the optimized binary on $cores $([ "$cores" = 1 ] && echo core || echo cores):" \
-    "from nothing about $minutes min, and up to $((minutes * 2)) min with an older processor"
+    "from nothing about $minutes min, and up to $((minutes * 3)) min with a slower processor"
 
 # Packed relocations save 3 MB, but need glibc 2.36. The binary is for this machine; that of dist.sh also runs with 2.34.
 if printf 'glibc 2.36\n%s\n' "$(getconf GNU_LIBC_VERSION)" | sort --version-sort --check=quiet; then
