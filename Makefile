@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak
+.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
 help: ## list the make targets
 	@echo 'weft: a service mesh in one binary'
@@ -115,6 +115,8 @@ check: setup ## check the lock file, licences, format, scripts, clippy and docs;
 	@$(ENV); rustfmt --check $(CNI_PLUGIN)
 	@deploy/grafana/generate.py --check
 	@scripts/lint.sh
+	@scripts/checks/main.py docs --check
+	@scripts/checks/test_checks.py
 	@$(ENV); cargo clippy $(CHECKED) --all-targets -- -D warnings
 	@$(ENV); clippy-driver $(CNI_PLUGIN) --edition=2024 -Cpanic=abort --emit=metadata -o "$$CARGO_TARGET_DIR/check/weft-cni.rmeta" -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc $(CHECKED) --no-deps
@@ -169,10 +171,16 @@ fuzz: setup ## fuzz the parsers of the built-in proxy with libFuzzer, 1 min each
 	@DURATION=$(or $(DURATION),$$(($(or $(MINUTES),1) * 60))) scripts/fuzz.sh $(or $(TARGET),$(FUZZ_TARGETS))
 
 nightly: setup ## run the slow checks that fit into two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
-	@scripts/nightly.sh nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
+	@$(ENV); scripts/checks/main.py run nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
 
 soak: setup ## run the longest checks: Kubernetes, virtual machines, an hour of random faults; STAGES='sim fuzz', RESUME=selftest
-	@scripts/nightly.sh soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
+	@$(ENV); scripts/checks/main.py run soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
+
+gate: setup ## run the checks of a release that have not passed for today's code; STAGES='sim fuzz'
+	@$(ENV); scripts/checks/main.py run gate $(STAGES)
+
+gate-status: setup ## list the checks of a release that have not passed for today's code
+	@$(ENV); scripts/checks/main.py status
 
 fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); cargo clippy $(CHECKED) --all-targets --fix --allow-dirty --allow-staged -- -D warnings

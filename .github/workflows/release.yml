@@ -11,6 +11,9 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  gate:
+    uses: ./.github/workflows/gate.yml
+
   advisories:
     uses: ./.github/workflows/advisories.yml
 
@@ -44,7 +47,7 @@ jobs:
 
   # Only this job may write to the repository, and it runs none of the repository's code.
   draft:
-    needs: [test, advisories, build]
+    needs: [test, gate, advisories, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
