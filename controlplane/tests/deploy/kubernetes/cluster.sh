@@ -16,6 +16,7 @@ if [ $$ != 1 ]; then
         echo "starting the test cluster with sudo, in namespaces of its own" >&2
         as_root=(sudo --preserve-env)
     fi
+    [ "$kind" != node ] || "${as_root[@]}" "$here/delegate-cgroups.sh"
     namespaces=(--mount --net --uts --pid)
     [ -e /sys/fs/cgroup/cgroup.controllers ] || namespaces+=(--cgroup)
     exec "${as_root[@]}" env KUBERNETES_TOOLS="$tools" PATH="$tools:$PATH:/usr/sbin" \
