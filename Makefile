@@ -16,94 +16,19 @@ FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs
 
 .PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
-help: ## list the make targets
+# Lists the targets that have a comment after `##`, under the headings that begin with `##@`.
+help:
 	@echo 'weft: a service mesh in one binary'
-	@echo
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 24
+	@sed -n 's/^##@ /\n/p; s/^\([a-z-]*\):.*## \(.*\)/  make \1\t\2/p' Makefile | expand -t 25
 
-setup: ## install missing build tools: Debian packages, Rust, the prebuilt RocksDB
-	@scripts/setup.sh
-
-build: setup ## build the weft binary (dev profile) and print its path
-	@$(ENV); $(BUILD) --bin weft; echo "built $$CARGO_TARGET_DIR/debug/weft"
-
-build-tests: setup ## build the dev binaries and all tests
-	@$(ENV); $(BUILD) --bins --tests
-
-dist: setup ## build the binary for packages, reproducibly and with debug information, and print its path
-	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
-
-linker-scripts: dist ## check that the linker scripts still name the functions of the optimized binary
-	@$(ENV); scripts/check-function-order.py "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
-
-package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
-	@$(ENV); $(DEPLOY_TESTS)/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"
-
-stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ, a mail server and Patroni into the mesh, under systemd
-	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
-	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/patroni.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
-
-vm: $(if $(WEFT_BIN),setup,dist) ## test a transparent machine in a virtual machine with Debian 13 and firewalld; SYSTEM=oldest: Linux 5.10
-	@$(ENV); $(DEPLOY_TESTS)/vm/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft}" $(or $(SYSTEM),current)
-	@$(ENV); $(DEPLOY_TESTS)/vm/newer-nft.sh
-
-compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out through restarts
-	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
-	@$(ENV); $(DEPLOY_TESTS)/stack/compose-servers.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
-
-fleet: build ## boot 50 machines from one cloud-init file, and move one into the mesh by its plan; MACHINES=6 is quicker
-	@$(ENV); for test in plan fleet; do $(DEPLOY_TESTS)/stack/$$test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}" || exit; done
-
-outside: build ## deny the hosts outside the mesh under load, with curl, psql, OpenSSH and Chromium as clients
-	@scripts/setup.sh chromium dnsmasq-base dropbear-bin nginx-light openssh-client openssl postgresql
-	@$(ENV); $(DEPLOY_TESTS)/outside/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
-
-image: dist ## build the container image (OCI layout, for Docker and Podman) and test it with runc
-	@scripts/setup.sh python3-yaml runc skopeo umoci
-	@$(ENV); made=("$$CARGO_TARGET_DIR"/dist/{stripped/weft,image}); \
-	    SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct)} python3 -B deploy/image/image.py "$${made[@]}"; \
-	    $(DEPLOY_TESTS)/image/test.sh "$${made[@]}"
-
-release: setup ## build and test package, archive and image, also for arm64 unless ARM64=0; FULL=1: reproducible build, cargo install
-	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
-
-install: setup ## build and install the optimized binary, its manual and Envoy into PREFIX (/usr/local); DESTDIR= leaves out Envoy
-	@scripts/build-optimized.sh weft
-	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
-	@$(if $(DESTDIR),,scripts/install-envoy.sh "$(or $(PREFIX),/usr/local)")
-
-manual: build ## build the site of the manual, with search, and print the path of its first page
-	@$(ENV); scripts/manual.sh "$$CARGO_TARGET_DIR/debug/weft" "$$WEFT_CACHE/manual"; echo "built $$WEFT_CACHE/manual/index.html"
+##@ Daily work
 
 demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
 	@$(ENV); $(BUILD) --bin weft --no-default-features
 	@$(ENV); PROXY='$(PROXY)'; [ "$$PROXY" != envoy ] || WEFT_ENVOY=$$(scripts/envoy.sh); export PROXY WEFT_ENVOY; WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/demo.sh $(if $(ONCE),--once)
 
-demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
-	@$(ENV); WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
-
-clients: build ## test unmodified Consul clients through client agents; VIA=server; QUICK=1 skips Nomad and other slow ones
-	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \
-	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
-	@QUICK=$(QUICK) $(DEPLOY_TESTS)/clients/test.sh
-
-dashboards: build ## test the alerts, and every query of the Grafana dashboards with Prometheus, an agent and proxies
-	@$(ENV); $(DEPLOY_TESTS)/grafana/test.sh "$$CARGO_TARGET_DIR/debug/weft"
-
-ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
-	@scripts/setup.sh chromium openssl $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
-	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js,$(SCRIPT))
-
-kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
-	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
-
-conformance: build ## run the conformance suite of the Gateway API and write its report; PROXY=envoy ONLY=CORS PROFILES=GATEWAY-HTTP
-	@scripts/setup.sh $$(command -v go >/dev/null || echo golang-go)
-	@PROXY='$(PROXY)' ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
-
-kubernetes-shell: build ## open a shell in a Kubernetes cluster with two nodes, and with images of weft and Envoy
-	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \
-	    $(DEPLOY_TESTS)/kubernetes/cluster.sh node bash
+build: setup ## build the weft binary (dev profile) and print its path
+	@$(ENV); $(BUILD) --bin weft; echo "built $$CARGO_TARGET_DIR/debug/weft"
 
 test: setup ## run all tests, including those with real agents and Envoys; ONLY=mtls: those whose name contains mtls
 	@scripts/test.sh $(ONLY)
@@ -121,17 +46,115 @@ check: setup ## check the lock file, licences, format, scripts, clippy and docs;
 	@$(ENV); clippy-driver $(CNI_PLUGIN) --edition=2024 -Cpanic=abort --emit=metadata -o "$$CARGO_TARGET_DIR/check/weft-cni.rmeta" -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc $(CHECKED) --no-deps
 
-advisories: setup ## check the locked dependencies against the RustSec database of advisories; needs the network
-	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check advisories
+fix: setup ## format the code and apply clippy's automatic fixes
+	@$(ENV); cargo clippy $(CHECKED) --all-targets --fix --allow-dirty --allow-staged -- -D warnings
+	@$(ENV); cargo fmt --all
+	@$(ENV); rustfmt $(CNI_PLUGIN)
+
+ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
+	@scripts/setup.sh chromium openssl $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
+	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js,$(SCRIPT))
+
+manual: build ## build the site of the manual, with search, and print the path of its first page
+	@$(ENV); scripts/manual.sh "$$CARGO_TARGET_DIR/debug/weft" "$$WEFT_CACHE/manual"; echo "built $$WEFT_CACHE/manual/index.html"
+
+install: setup ## build and install the optimized binary, its manual and Envoy into PREFIX (/usr/local); DESTDIR= leaves out Envoy
+	@scripts/build-optimized.sh weft
+	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
+	@$(if $(DESTDIR),,scripts/install-envoy.sh "$(or $(PREFIX),/usr/local)")
+
+##@ Whole runs (docs/development/checks.md); .ci/run is what every change must pass
+
+nightly: setup ## run the slow checks that fit into two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
+	@$(ENV); scripts/checks/main.py run nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
+
+soak: setup ## run the longest checks: Kubernetes, virtual machines, an hour of random faults; STAGES='sim fuzz', RESUME=selftest
+	@$(ENV); scripts/checks/main.py run soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
+
+gate: setup ## run the checks of a release that have not passed for today's code; STAGES='sim fuzz'
+	@$(ENV); scripts/checks/main.py run gate $(STAGES)
+
+gate-status: setup ## list the checks of a release that have not passed for today's code
+	@$(ENV); scripts/checks/main.py status
+
+##@ Builds and releases
+
+setup: ## install missing build tools: Debian packages, Rust, the prebuilt RocksDB
+	@scripts/setup.sh
+
+build-tests: setup ## build the dev binaries and all tests
+	@$(ENV); $(BUILD) --bins --tests
+
+dist: setup ## build the binary for packages, reproducibly and with debug information, and print its path
+	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
+
+image: dist ## build the container image (OCI layout, for Docker and Podman) and test it with runc
+	@scripts/setup.sh python3-yaml runc skopeo umoci
+	@$(ENV); made=("$$CARGO_TARGET_DIR"/dist/{stripped/weft,image}); \
+	    SOURCE_DATE_EPOCH=$${SOURCE_DATE_EPOCH:-$$(git log -1 --format=%ct)} python3 -B deploy/image/image.py "$${made[@]}"; \
+	    $(DEPLOY_TESTS)/image/test.sh "$${made[@]}"
+
+release: setup ## build and test package, archive and image, also for arm64 unless ARM64=0; FULL=1: reproducible build, cargo install
+	@$(ENV); deploy/release/release.sh "$${OUT:-$$WEFT_CACHE/release}" $(if $(FULL),full)
 
 code-size: build ## check that the code of the dev binary is within its budget
 	@$(ENV); scripts/code-size.sh "$$CARGO_TARGET_DIR/debug/weft"
 
-bad-days: $(if $(WEFT_BIN),setup,dist) ## count the failed calls while instances fail, hang or are overloaded, beside HAProxy; ONLY=frozen,good
-	@scripts/setup.sh haproxy
-	@$(ENV); ENVOY=$${ENVOY:-$$(scripts/envoy.sh)}; export ENVOY; only='$(or $(ONLY),bad far good)'; \
-	    WEFT=$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft} controlplane/tests/bad-days/bad_days.py $${only//,/ } \
-	    --settings default --keep "$$WEFT_CACHE/bad-days" $(FLAGS)
+linker-scripts: dist ## check that the linker scripts still name the functions of the optimized binary
+	@$(ENV); scripts/check-function-order.py "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
+
+advisories: setup ## check the locked dependencies against the RustSec database of advisories; needs the network
+	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check advisories
+
+##@ Real programs and machines
+
+demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
+	@$(ENV); WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
+
+clients: build ## test unmodified Consul clients through client agents; VIA=server; QUICK=1 skips Nomad and other slow ones
+	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \
+	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
+	@QUICK=$(QUICK) $(DEPLOY_TESTS)/clients/test.sh
+
+dashboards: build ## test the alerts, and every query of the Grafana dashboards with Prometheus, an agent and proxies
+	@$(ENV); $(DEPLOY_TESTS)/grafana/test.sh "$$CARGO_TARGET_DIR/debug/weft"
+
+package: build ## build a Debian package of the dev build and test it on a minimal Debian under systemd
+	@$(ENV); $(DEPLOY_TESTS)/debian/test.sh "$$CARGO_TARGET_DIR/debug/weft"
+
+stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ, a mail server and Patroni into the mesh, under systemd
+	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/patroni.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+
+compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out through restarts
+	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+	@$(ENV); $(DEPLOY_TESTS)/stack/compose-servers.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+
+fleet: build ## boot 50 machines from one cloud-init file, and move one into the mesh by its plan; MACHINES=6 is quicker
+	@$(ENV); for test in plan fleet; do $(DEPLOY_TESTS)/stack/$$test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}" || exit; done
+
+outside: build ## deny the hosts outside the mesh under load, with curl, psql, OpenSSH and Chromium as clients
+	@scripts/setup.sh chromium dnsmasq-base dropbear-bin nginx-light openssh-client openssl postgresql
+	@$(ENV); $(DEPLOY_TESTS)/outside/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+
+vm: $(if $(WEFT_BIN),setup,dist) ## test a transparent machine in a virtual machine with Debian 13 and firewalld; SYSTEM=oldest: Linux 5.10
+	@$(ENV); $(DEPLOY_TESTS)/vm/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft}" $(or $(SYSTEM),current)
+	@$(ENV); $(DEPLOY_TESTS)/vm/newer-nft.sh
+
+##@ Kubernetes
+
+kubernetes: build ## test the chart and the controller with Kubernetes and real pods; FULL=1: 5,000 pods, two datacenters
+	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
+
+conformance: build ## run the conformance suite of the Gateway API and write its report; PROXY=envoy ONLY=CORS PROFILES=GATEWAY-HTTP
+	@scripts/setup.sh $$(command -v go >/dev/null || echo golang-go)
+	@PROXY='$(PROXY)' ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
+
+kubernetes-shell: build ## open a shell in a Kubernetes cluster with two nodes, and with images of weft and Envoy
+	@$(ENV); WEFT_ENVOY=$$(scripts/envoy.sh) WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft PATH=$$CARGO_TARGET_DIR/debug:$$PATH \
+	    $(DEPLOY_TESTS)/kubernetes/cluster.sh node bash
+
+##@ Faults and random input
 
 jepsen: setup ## test real clusters under crashes, partitions, power failures, disk corruption, 10 min; SEED=2 ONLY=S1,S3
 	@$(ENV); $(BUILD) --bin weft --bin weft-jepsen
@@ -159,33 +182,24 @@ selftest: setup ## verify that the jepsen tests detect deliberate bugs, and judg
 	    debug=$$CARGO_TARGET_DIR/debug; WEFT_BIN=$$debug/weft $$debug/weft-jepsen selftest --out $$WEFT_CACHE/jepsen \
 	    $(if $(QUICK),--quick,--controls) $(if $(MUTANTS),--mutants $(MUTANTS))
 
+bad-days: $(if $(WEFT_BIN),setup,dist) ## count the failed calls while instances fail, hang or are overloaded, beside HAProxy; ONLY=frozen,good
+	@scripts/setup.sh haproxy
+	@$(ENV); ENVOY=$${ENVOY:-$$(scripts/envoy.sh)}; export ENVOY; only='$(or $(ONLY),bad far good)'; \
+	    WEFT=$${WEFT_BIN:-$$CARGO_TARGET_DIR/dist/stripped/weft} controlplane/tests/bad-days/bad_days.py $${only//,/ } \
+	    --settings default --keep "$$WEFT_CACHE/bad-days" $(FLAGS)
+
 sim: setup ## simulate whole clusters in one process, one run per seed; SEEDS=0..5000
 	@$(ENV); $(BUILD) --bin weft --bin weft-sim; sim=$$CARGO_TARGET_DIR/debug/weft-sim; \
 	    for scenario in faults partitions recovery; do $$sim --scenario $$scenario --seeds $(or $(SEEDS),0..5000); done; \
 	    $$sim --scenario installing --seeds $(or $(INSTALLING),$(SEEDS),0..500)
 
-fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500
-	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) scripts/test.sh --no-capture -E 'package(weft-api) & test(/^fuzz_api::/)'
-
 fuzz: setup ## fuzz the parsers of the built-in proxy with libFuzzer, 1 min each; MINUTES=10 TARGET=frames
 	@DURATION=$(or $(DURATION),$$(($(or $(MINUTES),1) * 60))) scripts/fuzz.sh $(or $(TARGET),$(FUZZ_TARGETS))
 
-nightly: setup ## run the slow checks that fit into two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
-	@$(ENV); scripts/checks/main.py run nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
+fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0..500
+	@$(ENV); WEFT_SEEDS=$(or $(SEEDS),0..500) scripts/test.sh --no-capture -E 'package(weft-api) & test(/^fuzz_api::/)'
 
-soak: setup ## run the longest checks: Kubernetes, virtual machines, an hour of random faults; STAGES='sim fuzz', RESUME=selftest
-	@$(ENV); scripts/checks/main.py run soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
-
-gate: setup ## run the checks of a release that have not passed for today's code; STAGES='sim fuzz'
-	@$(ENV); scripts/checks/main.py run gate $(STAGES)
-
-gate-status: setup ## list the checks of a release that have not passed for today's code
-	@$(ENV); scripts/checks/main.py status
-
-fix: setup ## format the code and apply clippy's automatic fixes
-	@$(ENV); cargo clippy $(CHECKED) --all-targets --fix --allow-dirty --allow-staged -- -D warnings
-	@$(ENV); cargo fmt --all
-	@$(ENV); rustfmt $(CNI_PLUGIN)
+##@ Performance
 
 bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, etcd and Consul if on PATH
 	@scripts/build-optimized.sh weft weft-bench
