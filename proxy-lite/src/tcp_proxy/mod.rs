@@ -7,7 +7,6 @@ mod outcomes;
 mod outside;
 mod plain_requests;
 mod streams;
-use weft_names::gateway_path::Selector;
 
 use std::cell::Cell;
 use std::ops::ControlFlow::{Break, Continue};
@@ -18,6 +17,7 @@ use std::time::{Instant, SystemTime};
 
 use memchr::memmem;
 use tokio::task::spawn_local;
+use weft_names::gateway_path::Selector;
 
 use crate::access_log::{Entry, Flags};
 use crate::address::NetAddr;

@@ -1,7 +1,5 @@
 //! Serves a connection in its filter chain: shakes hands, detects the protocol, and closes a connection that a newer
 //! configuration no longer allows.
-use weft_names::gateway_path::Selector;
-use weft_names::spiffe::is_same_cluster;
 
 use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
@@ -14,6 +12,8 @@ use rustls::CipherSuite;
 use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
+use weft_names::gateway_path::Selector;
+use weft_names::spiffe::is_same_cluster;
 
 use super::first_bytes::has_mesh_tls;
 use super::plain_text::{PlainAccess, PlainClient, until_refused};

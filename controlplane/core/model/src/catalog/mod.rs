@@ -197,6 +197,15 @@ impl Service {
         }
     }
 
+    /// The ID of a sidecar's application if the registration names one, and otherwise the instance's own ID.
+    #[must_use]
+    pub fn application_id(&self) -> &ServiceId {
+        match &self.proxy {
+            Some(proxy) if !proxy.destination_service_id.is_empty() => &proxy.destination_service_id,
+            Some(_) | None => &self.id,
+        }
+    }
+
     /// The service whose identity the proxy of this instance has: the destination of a sidecar, or a gateway's own name.
     /// `None` if the instance is neither.
     #[must_use]

@@ -64,12 +64,7 @@ impl Stop {
 /// A sidecar has the key of its application, because peers know only the applications.
 #[must_use]
 pub fn ring_key(instance: &Instance) -> RingKey {
-    let service = &instance.service.value;
-    let id = match &service.proxy {
-        Some(proxy) if !proxy.destination_service_id.is_empty() => proxy.destination_service_id.as_str(),
-        Some(_) | None => service.id.as_str(),
-    };
-    RingKey::of(instance.node.value.name.as_str(), id)
+    RingKey::of(instance.node.value.name.as_str(), instance.service.value.application_id().as_str())
 }
 
 /// Whether a mesh gateway of this datacenter forwards paths, whichever server configures it.

@@ -63,7 +63,7 @@ pub(super) fn exposed(name: &str, port: &ExposedPort, path: &ExposedPath) -> Res
 
 /// The filter of a public listener that makes the caller's address the destination of Envoy's connections.
 pub(super) fn pass_caller() -> Filter {
-    let key = "envoy.network.transport_socket.original_dst_address";
+    let key = set_filter_state::DESTINATION_ADDRESS;
     set_filter_state::filter(&[(key, "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS%", SharedWithUpstream::None)])
 }
 

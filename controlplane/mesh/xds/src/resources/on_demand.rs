@@ -145,7 +145,7 @@ fn internal(mut listener: Listener) -> Listener {
 fn asking_chain() -> FilterChain {
     let cluster = on_demand::resource("%DOWNSTREAM_LOCAL_ADDRESS_WITHOUT_PORT%");
     let state = set_filter_state::filter(&[
-        ("envoy.tcp_proxy.cluster", &cluster, SharedWithUpstream::None),
+        (set_filter_state::TCP_CLUSTER, &cluster, SharedWithUpstream::None),
         ("envoy.filters.listener.original_dst.local_ip", "%DOWNSTREAM_LOCAL_ADDRESS%", SharedWithUpstream::Once),
         ("envoy.filters.listener.original_dst.remote_ip", "%DOWNSTREAM_REMOTE_ADDRESS%", SharedWithUpstream::Once),
     ]);

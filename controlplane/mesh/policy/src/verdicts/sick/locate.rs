@@ -57,10 +57,7 @@ impl<'a> Locator<'a> {
 /// A sidecar has the name of its application.
 pub(super) fn name(instance: &Instance) -> InstanceName {
     let service = &instance.service.value;
-    let id = match &service.proxy {
-        Some(proxy) if !proxy.destination_service_id.is_empty() => proxy.destination_service_id.as_str().into(),
-        Some(_) | None => service.id.clone(),
-    };
+    let id = service.application_id().clone();
     let identity = service.proxy_identity().unwrap_or(&service.name);
     InstanceName { id, node: instance.node.value.name.clone(), service: identity.clone() }
 }

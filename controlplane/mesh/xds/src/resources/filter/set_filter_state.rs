@@ -8,6 +8,12 @@ use weft_proto::envoy::extension::filter_state::filter_state_value::{Key, Shared
 use weft_proto::envoy::filter::network::set_filter_state::Config;
 use weft_proto::envoy::listener::Filter;
 
+/// The address to which a cluster of the type `ORIGINAL_DST` connects.
+pub(in crate::resources) const DESTINATION_ADDRESS: &str = "envoy.network.transport_socket.original_dst_address";
+
+/// The cluster that replaces the configured one of a TCP proxy.
+pub(in crate::resources) const TCP_CLUSTER: &str = "envoy.tcp_proxy.cluster";
+
 /// Each value has a key, a format string, and whether internal listeners get it too.
 pub(in crate::resources) fn filter(values: &[(&str, &str, SharedWithUpstream)]) -> Filter {
     let value = |(key, format, shared): &(&str, &str, SharedWithUpstream)| {
