@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
-use weft_testkit::{Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, until_ok};
+use weft_testkit::{Datacenter, Federation, Protocol, ProxyKind, SECOND, Upstream, free_port, until_ok};
 
 const INSTANCES: [&str; 3] = ["dc-one", "dc-two", "dc-three"];
 
@@ -54,6 +54,29 @@ async fn one_envoy_gateway_leads_to_all_healthy_instances() {
     let federation = Federation::new().await;
     let [mut dc1, mut dc2] = federation.start().await;
     calls_follow_the_instances(&mut dc2, &mut dc1, "dc1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateways_with_a_connection_limit_serve_callers_with_and_without_paths() {
+    let federation = Federation::new().await;
+    let [mut dc1, mut dc2] = federation.start().await;
+    dc1.write_config(&json!({"Kind": "service-defaults", "Name": "mesh-gateway", "MaxInboundConnections": 100})).await;
+    calls_follow_the_instances(&mut dc2, &mut dc1, "dc1").await;
+
+    dc1.define("db", Protocol::Tcp).await;
+    dc2.start_service_with("db", Protocol::Tcp, ProxyKind::Own, "dc2").await;
+    for (near, service, protocol, far) in
+        [(&mut dc1, "db", Protocol::Tcp, "dc2"), (&mut dc2, "api", Protocol::Http2, "dc1")]
+    {
+        let upstream = Upstream::new(service, protocol, far, "local").patient();
+        let config = json!({"adaptive_resilience": false, "bind_address": near.address});
+        let sidecar = json!({"Port": free_port(), "Proxy": {"Upstreams": [upstream.registration], "Config": config}});
+        let caller = json!({"Name": "plain", "Port": 9, "Connect": {"SidecarService": sidecar}});
+        near.put("/v1/agent/service/register", &caller).await;
+        near.start_proxy("plain", ProxyKind::Own, "--sidecar-for plain");
+
+        until_ok("the caller without paths is answered", 30 * SECOND, async || upstream.call().await).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

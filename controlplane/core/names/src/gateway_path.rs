@@ -25,8 +25,8 @@ pub const HASH_KEY: &str = "hash_key";
 /// The text that is hashed is this address with the selector as its port, because Envoy 1.37 can hash no other filter state.
 pub const HASHED_HOST: &str = "0.0.0.0:";
 
-/// A regular expression whose groups are the two selectors and the cluster.
-pub const PATTERN: &str = "^([0-9]+)-([0-9]+)[.](.*)";
+/// A regular expression whose groups are the two selectors and the cluster. The fourth group is any other server name.
+pub const PATTERN: &str = "^([0-9]+)-([0-9]+)[.](.*_via[.].*)|^(.*)";
 
 const MARKER: &str = "_via.";
 const LONGEST_SELECTORS: &str = "65535-65535.";

@@ -107,7 +107,7 @@ pub(super) fn prepare_for_paths(cluster: &mut Cluster, proxy: AdaptiveProxy) {
     if proxy.form == ListenerForm::BuiltInProxy {
         cluster.paths = PathSupport::BuiltIn;
         if let Balance::LeastRequest { choices, .. } = &mut cluster.balance {
-            *choices = (*choices).max(PATH_CHOICES);
+            choices.get_or_insert(PATH_CHOICES);
         }
         return;
     }

@@ -10,7 +10,8 @@ pub enum Balance {
     /// The instance with the fewest active requests, among some that are drawn at random. The default: one slow
     /// instance then slows down only a few requests.
     LeastRequest {
-        choices: u32,
+        /// `None` without a `ChoiceCount`.
+        choices: Option<u32>,
         slow_start: Option<SlowStart>,
     },
     RoundRobin {
@@ -63,7 +64,7 @@ pub enum Hashed {
 
 impl Balance {
     /// How many random instances `least_request` compares by default. Envoy rejects a lower `ChoiceCount`.
-    const CHOICES: u32 = 2;
+    pub const CHOICES: u32 = 2;
 
     pub(crate) fn of(settings: Option<&LoadBalancer>, defaults: Defaults) -> Self {
         let unset = LoadBalancer::default();
@@ -84,8 +85,9 @@ impl Balance {
                 Self::RingHash { min_size, max_size }
             }
             LoadBalancerPolicy::LeastRequest | LoadBalancerPolicy::Unset | LoadBalancerPolicy::Unknown(_) => {
-                let choices = settings.least_request_config.as_ref().map_or(0, |config| config.choice_count);
-                Self::LeastRequest { choices: choices.max(Self::CHOICES), slow_start }
+                let count = settings.least_request_config.as_ref().map_or(0, |config| config.choice_count);
+                let choices = if count == 0 { None } else { Some(count.max(Self::CHOICES)) };
+                Self::LeastRequest { choices, slow_start }
             }
         }
     }

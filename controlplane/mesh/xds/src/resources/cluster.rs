@@ -366,7 +366,7 @@ pub(super) fn balancer(balance: Balance) -> (LbPolicy, Option<LbConfig>) {
     match balance {
         Balance::LeastRequest { choices, slow_start } => {
             let config = LeastRequestLbConfig {
-                choice_count: Some(uint(choices)),
+                choice_count: Some(uint(choices.unwrap_or(Balance::CHOICES))),
                 slow_start_config: slow_start.map(self::slow_start),
                 ..LeastRequestLbConfig::default()
             };

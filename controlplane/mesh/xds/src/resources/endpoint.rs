@@ -7,7 +7,7 @@ use weft_mesh::endpoints::{Endpoint, Endpoints};
 use weft_mesh::gateway_paths::Path;
 use weft_mesh::plan::ClusterId;
 use weft_model::catalog::Locality;
-use weft_names::gateway_path::{HASH_KEY, HASH_METADATA, RingKey};
+use weft_names::gateway_path::{HASH_KEY, HASH_METADATA, PathName, RingKey};
 use weft_proto::envoy::core::{Address, HealthStatus, Metadata};
 use weft_proto::envoy::endpoint::cluster_load_assignment::Policy;
 use weft_proto::envoy::endpoint::endpoint::{AdditionalAddress, HealthCheckConfig};
@@ -143,16 +143,31 @@ fn load_assignment<'a>(
 
 /// The first choice of a caller, its second one, and the other endpoints. With this rendezvous hash, a caller moves only if
 /// its own endpoint goes or a new one wins.
-fn by_affinity(mut hosts: Vec<LbEndpoint>, source: &str) -> impl Iterator<Item = Vec<LbEndpoint>> + use<> {
-    hosts.sort_by_cached_key(|host| {
-        let mut bytes = source.as_bytes().to_vec();
-        if let Some(address) = &host.host_identifier {
-            address.encode(&mut bytes);
-        }
-        Version::of(&bytes)
-    });
-    let others = hosts.split_off(hosts.len().min(2));
-    hosts.into_iter().map(|host| vec![host]).chain([others]).filter(|group| !group.is_empty())
+fn by_affinity(hosts: Vec<LbEndpoint>, source: &str) -> Vec<Vec<LbEndpoint>> {
+    let mut by_rank = BTreeMap::<_, Vec<_>>::new();
+    for host in hosts {
+        by_rank.entry(affinity_rank(&host, source)).or_default().push(host);
+    }
+
+    let mut groups = Vec::from_iter(by_rank.into_values());
+    if groups.len() > 2 {
+        let others = groups.split_off(2);
+        groups.push(others.into_iter().flatten().collect());
+    }
+    groups
+}
+
+/// All paths to an instance have the same rank, so that a change of the gateways moves no caller.
+fn affinity_rank(host: &LbEndpoint, source: &str) -> Version {
+    let mut bytes = source.as_bytes().to_vec();
+    if let Some(lb_endpoint::HostIdentifier::Endpoint(endpoint)) = &host.host_identifier
+        && let Some(path) = PathName::parse(&endpoint.hostname)
+    {
+        bytes.extend(path.instance.ring_hash().to_le_bytes());
+    } else if let Some(address) = &host.host_identifier {
+        address.encode(&mut bytes);
+    }
+    Version::of(&bytes)
 }
 
 fn host(endpoint: &Endpoint) -> (Option<&Locality>, LbEndpoint) {

@@ -25,16 +25,12 @@ use super::{access_log, cluster, endpoint};
 use crate::set::Resource;
 
 /// A filter state that Envoy can hash. Only clusters of the type `ORIGINAL_DST` would take it for an address.
-const SELECTOR_STATE: &str = "envoy.network.transport_socket.original_dst_address";
-const CLUSTER_STATE: &str = "envoy.tcp_proxy.cluster";
+const SELECTOR_STATE: &str = set_filter_state::DESTINATION_ADDRESS;
 
 pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resource {
-    let chains = spec.chains.iter().map(|(server_name, chain)| FilterChain {
+    let chains = spec.served_chains().into_iter().map(|(server_name, chain)| FilterChain {
         name: server_name.clone(),
-        filter_chain_match: Some(FilterChainMatch {
-            server_names: vec![server_name.clone()],
-            ..FilterChainMatch::default()
-        }),
+        filter_chain_match: Some(FilterChainMatch { server_names: vec![server_name], ..FilterChainMatch::default() }),
         filters: filters(chain, spec, settings),
         ..FilterChain::default()
     });
@@ -89,8 +85,7 @@ fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) ->
     };
 
     // The built-in proxy reads the name of a path without a filter.
-    let is_path = matches!(chain, SniChain::ToInstance | SniChain::ToGateway(_));
-    let needs_path_filter = is_path && spec.form != ListenerForm::BuiltInProxy;
+    let needs_path_filter = chain.is_for_paths() && spec.form != ListenerForm::BuiltInProxy;
     let mut filters = Vec::new();
     if needs_path_filter {
         filters.push(read_path(chain));
@@ -98,12 +93,14 @@ fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) ->
         filters.push(filter("envoy.filters.network.sni_cluster", any(&SniCluster {})));
     }
 
+    // The caller of a path tries another path itself.
+    let has_only_paths = chain.is_for_paths() && !spec.merges_chains();
     let by_selector = PolicySpecifier::FilterState(FilterState { key: SELECTOR_STATE.to_owned() });
     let proxy = TcpProxy {
         stat_prefix,
         cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
         hash_policy: Vec::from_iter(needs_path_filter.then_some(HashPolicy { policy_specifier: Some(by_selector) })),
-        max_connect_attempts: Some(uint(if is_path { 1 } else { CONNECT_ATTEMPTS })),
+        max_connect_attempts: Some(uint(if has_only_paths { 1 } else { CONNECT_ATTEMPTS })),
         access_log: access_log::of_filter(settings.access_log.as_ref()),
         ..TcpProxy::default()
     };
@@ -111,16 +108,18 @@ fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) ->
     filters
 }
 
-/// Takes the selector, and for an instance also the cluster, from the server name.
+/// Takes the selector, and for an instance also the cluster, from the server name. Envoy discards the empty selector of a
+/// name that is no path.
 fn read_path(chain: &SniChain) -> Filter {
-    let group = |number: u8| format!(r"%CEL(re.extract(connection.requested_server_name, '{PATTERN}', r'\{number}'))%");
+    let extract =
+        |groups: &str| format!("%CEL(re.extract(connection.requested_server_name, '{PATTERN}', r'{groups}'))%");
     let is_to_instance = *chain == SniChain::ToInstance;
-    let selector = format!("{HASHED_HOST}{}", group(if is_to_instance { 1 } else { 2 }));
-    let cluster = group(3);
+    let selector = format!("{HASHED_HOST}{}", extract(if is_to_instance { r"\1" } else { r"\2" }));
+    let cluster = extract(r"\3\4");
 
     let mut values = vec![(SELECTOR_STATE, selector.as_str(), SharedWithUpstream::None)];
     if is_to_instance {
-        values.push((CLUSTER_STATE, cluster.as_str(), SharedWithUpstream::None));
+        values.push((set_filter_state::TCP_CLUSTER, cluster.as_str(), SharedWithUpstream::None));
     }
     set_filter_state::filter(&values)
 }

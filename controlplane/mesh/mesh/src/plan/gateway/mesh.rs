@@ -22,7 +22,7 @@ use weft_model::discovery_chain::Target;
 use weft_model::names::SERVERS;
 use weft_model::replication::Origin;
 use weft_model::{Datacenter, NodeName, ServiceName};
-use weft_names::gateway_path::ring_cluster;
+use weft_names::gateway_path::{plain_cluster, ring_cluster};
 use weft_names::{Place, server_name};
 use weft_state::{Instance, StateView};
 
@@ -84,6 +84,43 @@ pub enum NextHop {
     ServerGateways(Origin),
     /// The server on this node; `None`: all servers of this datacenter.
     Servers(Option<NodeName>),
+}
+
+impl MeshGatewayListener {
+    /// Whether the chain for the paths into a domain also takes the other names in that domain. Proxies apply a limit to each
+    /// chain separately, so two chains would admit twice as much.
+    #[must_use]
+    pub fn merges_chains(&self) -> bool {
+        let is_limit =
+            |filter: &ConnectionFilter| matches!(filter, ConnectionFilter::Limit(_) | ConnectionFilter::Rate { .. });
+        self.offers_paths && self.filters.iter().any(is_limit)
+    }
+
+    /// The filter chains that the proxy gets, by server name.
+    #[must_use]
+    pub fn served_chains(&self) -> BTreeMap<String, &SniChain> {
+        let mut served = BTreeMap::from_iter(self.chains.iter().map(|(name, chain)| (name.clone(), chain)));
+        if !self.merges_chains() {
+            return served;
+        }
+
+        for (name, chain) in &self.chains {
+            if chain.is_for_paths()
+                && let Some(whole_domain) = plain_cluster(name)
+            {
+                served.remove(name);
+                served.insert(whole_domain, chain);
+            }
+        }
+        served
+    }
+}
+
+impl SniChain {
+    #[must_use]
+    pub const fn is_for_paths(&self) -> bool {
+        matches!(self, Self::ToInstance | Self::ToGateway(_))
+    }
 }
 
 impl NextHop {
@@ -186,7 +223,7 @@ pub fn ignore_selectors(parts: &mut BTreeSet<Part>) {
     for part in &mut changed {
         let Part::MeshGateway(listener) = part else { continue };
         let listener = Arc::make_mut(listener);
-        listener.chains.retain(|_, chain| !matches!(chain, SniChain::ToInstance | SniChain::ToGateway(_)));
+        listener.chains.retain(|_, chain| !chain.is_for_paths());
         if listener.offers_paths {
             listener.chains.extend(chains.clone());
         }

@@ -1,9 +1,10 @@
 //! The cost of paths: what callers and gateways get for a service with many instances.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeBounds;
 
 use prost::Message;
-use serde_json::json;
+use serde_json::{Value, json};
 use weft_mesh::ProxyId;
 use weft_mesh::gateway_paths::offer_paths;
 use weft_mesh::plan::ListenerForm;
@@ -13,6 +14,8 @@ use weft_model::intention::DefaultPolicy::Allow;
 use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{Command, feature};
 use weft_names::gateway_path::PathName;
+use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::cluster::cluster::LbConfig;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::listener::Listener;
@@ -22,6 +25,7 @@ use weft_xds::set::{ResourceSet, ResourceType};
 
 use super::authority;
 use super::last_resort::register;
+use super::on_demand::entry;
 use super::world::{replay, shared};
 
 const CALLERS: u8 = 100;
@@ -88,6 +92,67 @@ fn only_an_older_gateway_gets_a_chain_for_each_service() {
     }
 }
 
+#[test]
+fn a_gateway_with_a_limit_counts_paths_and_other_connections_in_one_chain() {
+    let chains = |defaults: Value| {
+        let mut commands = exporter_commands(1);
+        commands.push(entry("service-defaults", "gateway", defaults));
+        let set = compiled(&replay(&commands), "gateway", true);
+        Listener::decode(set.iter(ResourceType::Listener).next().unwrap().body().clone()).unwrap().filter_chains
+    };
+
+    assert_eq!(chains(json!({})).len(), 2);
+
+    let rate = json!({"InstanceLevel": {"RequestsPerSecond": 10}});
+    for (field, limit) in [("MaxInboundConnections", json!(10)), ("RateLimits", rate)] {
+        let chains = chains(json!({field: limit}));
+        assert_eq!(chains.len(), 1, "{field}");
+        assert!(chains[0].name.starts_with("*.dc1.internal."), "{}", chains[0].name);
+    }
+}
+
+#[test]
+fn an_explicit_choice_count_holds_behind_gateways() {
+    let choices = |balancer: Value| {
+        let mut commands = importer_commands(&exporter(3), true);
+        commands.push(entry("service-resolver", "api", json!({"LoadBalancer": balancer})));
+        let set = compiled(&replay(&commands), "web", true);
+
+        let resource = set.iter(ResourceType::Cluster).find(|cluster| cluster.name().contains("dc2")).unwrap();
+        let config = Cluster::decode(resource.body().clone()).unwrap().lb_config;
+        let Some(LbConfig::LeastRequestLbConfig(config)) = config else { panic!("{config:?}") };
+        config.choice_count.unwrap().value
+    };
+
+    assert_eq!(choices(json!({"Policy": "least_request"})), 6);
+    assert_eq!(choices(json!({"Policy": "least_request", "LeastRequestConfig": {"ChoiceCount": 2}})), 2);
+}
+
+#[test]
+fn affinity_by_the_callers_address_outlasts_a_change_of_gateways() {
+    let balancer = json!({"Policy": "ring_hash", "HashPolicies": [{"SourceIP": true}]});
+    let with_gateways = |more: &[u8]| {
+        let mut source = exporter_commands(10);
+        source.extend(more.iter().map(|node| register(*node, json!({"Kind": "mesh-gateway", "Name": "gateway"}))));
+        let mut commands = importer_commands(&replay(&source), true);
+        commands.push(entry("service-resolver", "api", json!({"LoadBalancer": balancer})));
+        replay(&commands)
+    };
+    let preferred = |state: &State, caller| {
+        let set = set_of(ProxyCompiler::new(shared(Allow), proxy(caller, "web")), state);
+        let names = server_names_at(&set, ..1);
+        assert_eq!(names.len(), 2, "the instance has a second path");
+        BTreeSet::from_iter(names.iter().map(|name| PathName::parse(name).unwrap().instance))
+    };
+
+    let before = with_gateways(&[]);
+    let after = with_gateways(&[201, 202, 203]);
+    for caller in 1..=20 {
+        assert_eq!(preferred(&before, caller).len(), 1);
+        assert_eq!(preferred(&before, caller), preferred(&after, caller));
+    }
+}
+
 fn new_cluster() -> Vec<Command> {
     vec![
         Command::Level(feature::LEVEL),
@@ -97,6 +162,10 @@ fn new_cluster() -> Vec<Command> {
 
 /// A datacenter with two gateways, and instances of `api` that share one WAN address.
 fn exporter(instances: u16) -> State {
+    replay(&exporter_commands(instances))
+}
+
+fn exporter_commands(instances: u16) -> Vec<Command> {
     let mut commands = new_cluster();
     commands.extend([1, 2].map(|node| register(node, json!({"Kind": "mesh-gateway", "Name": "gateway"}))));
 
@@ -107,13 +176,16 @@ fn exporter(instances: u16) -> State {
             "Address": format!("10.1.{high}.{low}"), "Proxy": {"DestinationServiceName": "api"}});
         commands.push(register(low.max(3), sidecar));
     }
-    replay(&commands)
+    commands
 }
 
 /// A datacenter whose instances of `web` call these.
 fn importer(instances: u16, offers_paths: bool) -> State {
-    let source = exporter(instances);
-    let view = StateView::new(&source);
+    replay(&importer_commands(&exporter(instances), offers_paths))
+}
+
+fn importer_commands(source: &State, offers_paths: bool) -> Vec<Command> {
+    let view = StateView::new(source);
     let mut changes = Vec::new();
     for gateway in view.instances_of(ServiceKind::MeshGateway) {
         let mut exported = gateway.exported();
@@ -136,7 +208,7 @@ fn importer(instances: u16, offers_paths: bool) -> State {
     let upstream = json!({"DestinationName": "api", "Datacenter": "dc2", "LocalBindPort": 9191, "MeshGateway": {"Mode": "remote"}});
     let web = json!({"Kind": "connect-proxy", "Name": "web", "Proxy": {"DestinationServiceName": "shop", "LocalServicePort": 800, "Upstreams": [upstream]}});
     commands.extend((1..=CALLERS).map(|node| register(node, web.clone())));
-    replay(&commands)
+    commands
 }
 
 fn proxy(node: u8, id: &str) -> ProxyId {
@@ -154,11 +226,17 @@ fn set_of(compiler: ProxyCompiler, state: &State) -> ResourceSet {
 }
 
 fn server_names(set: &ResourceSet) -> BTreeSet<String> {
+    server_names_at(set, ..)
+}
+
+fn server_names_at(set: &ResourceSet, priorities: impl RangeBounds<u32>) -> BTreeSet<String> {
     let resource = set.iter(ResourceType::ClusterLoadAssignment).next().unwrap();
     let groups = ClusterLoadAssignment::decode(resource.body().clone()).unwrap().endpoints;
 
     let mut names = BTreeSet::new();
-    for host in groups.into_iter().flat_map(|group| group.lb_endpoints) {
+    for host in
+        groups.into_iter().filter(|group| priorities.contains(&group.priority)).flat_map(|group| group.lb_endpoints)
+    {
         let Some(HostIdentifier::Endpoint(endpoint)) = host.host_identifier else { panic!("no endpoint") };
         names.insert(endpoint.hostname);
     }
