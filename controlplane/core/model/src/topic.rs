@@ -110,6 +110,8 @@ pub enum TransparentTopic {
     Networks,
     /// The narrow networks of these addresses.
     NarrowNetworks,
+    /// The addresses of the sidecars that were copied from other datacenters, whatever their health.
+    RemoteAddresses,
     /// The sidecars that report ports on which their applications do not listen.
     ClosedPorts,
     /// The field `Destination` of all `service-defaults`.

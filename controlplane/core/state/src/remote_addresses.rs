@@ -72,6 +72,9 @@ impl RemoteAddresses {
 
         let mut topics = self.networks.update(&removed, &added);
         topics.extend(removed.iter().chain(&added).map(|member| TransparentTopic::Address(member.address())));
+        if !removed.is_empty() || !added.is_empty() {
+            topics.push(TransparentTopic::RemoteAddresses);
+        }
         topics
     }
 }
@@ -134,7 +137,8 @@ impl StateView<'_> {
     /// The addresses of a service's instances in another datacenter.
     #[must_use]
     pub fn remote_addresses_of(&self, origin: &Origin, service: &ServiceName) -> Vec<IpAddr> {
-        let instances = self.imported(origin, &Listing::Connect(service.clone()));
+        self.note(Topic::Transparent(TransparentTopic::RemoteAddresses));
+        let instances = StateView::untracked(self.state).imported(origin, &Listing::Connect(service.clone()));
         instances.iter().flat_map(|instance| members(&instance.exported())).map(Member::address).collect()
     }
 

@@ -61,8 +61,12 @@ impl TransparentListener {
             return;
         }
 
+        // The services that the proxy may not call get only the room that the others leave.
+        let mut imported = Vec::from_iter(&services.imported);
+        imported.sort_by_cached_key(|(_, name, _)| !access.is_allowed(name));
+
         let mut addresses: BTreeSet<IpAddr> = services.asked.clone();
-        for (origin, name, _) in &services.imported {
+        for (origin, name, _) in imported {
             if services.are_all && matches!(origin, Origin::Datacenter(_)) {
                 let mut of_service = view.remote_addresses_of(origin, name);
                 of_service.retain(|address| {
@@ -71,7 +75,7 @@ impl TransparentListener {
 
                 if addresses.len() + of_service.len() <= services.asked.len() + UNASKED_MAX {
                     addresses.extend(of_service);
-                } else {
+                } else if access.is_allowed(name) {
                     let reason = format!(
                         "they are plaintext beyond {UNASKED_MAX} addresses: set transparent_destinations to on_demand"
                     );

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use serde_json::json;
 use weft_mesh::plan::{Asked, ListenerForm, TransparentChain};
@@ -25,7 +26,10 @@ fn import(datacenter: &str) -> Command {
     let source = run(&mesh(0, true), register("api", ADDRESS, &fields));
     let sidecar = StateView::new(&source).connect_instances(&"api".into())[0].exported();
 
-    let changes = vec![Change::Set(Row::Instance(Listing::Connect("api".into()), sidecar))];
+    replicate(datacenter, vec![Change::Set(Row::Instance(Listing::Connect("api".into()), sidecar))])
+}
+
+fn replicate(datacenter: &str, changes: Vec<Change>) -> Command {
     let feed = Feed::Instances(Origin::Datacenter(datacenter.into()));
     FederationOp::Replicate(Replication { feed, after: 0, source_index: Some(1), changes }).into()
 }
@@ -72,4 +76,36 @@ fn only_an_unambiguous_and_allowed_address_leads_to_the_remote_sidecar() {
             }
         }
     }
+}
+
+#[test]
+fn a_large_denied_service_leaves_room_for_an_allowed_one() {
+    let fields = json!({"Connect": {"SidecarService": {"Proxy": {"Config": {"direct_calls": true}}}}});
+    let source = run(&mesh(0, true), register("a-denied", "10.6.0.1", &fields));
+    let denied = StateView::new(&source).connect_instances(&"a-denied".into())[0].exported();
+    let source = run(&mesh(0, true), register("api", ADDRESS, &fields));
+    let allowed = StateView::new(&source).connect_instances(&"api".into())[0].exported();
+
+    let mut changes = vec![Change::Set(Row::Instance(Listing::Connect("api".into()), allowed))];
+    for number in 0..=255 {
+        let mut instance = denied.clone();
+        let node = Arc::make_mut(&mut instance.node);
+        node.name = format!("n{number}").into();
+        node.address = format!("10.6.0.{number}");
+        Arc::make_mut(&mut instance.service).address = node.address.clone();
+        changes.push(Change::Set(Row::Instance(Listing::Connect("a-denied".into()), instance)));
+    }
+
+    let dc2 =
+        OtherDatacenter { name: "dc2".into(), cluster: "dc2".into(), primary: "dc1".into(), ..Default::default() };
+    let commands = [
+        entry("cluster-defaults", "global", json!({"Settings": {"remote_direct_calls": true}})),
+        entry("service-intentions", "a-denied", json!({"Sources": [{"Name": "s0", "Action": "deny"}]})),
+        FederationOp::Add(dc2).into(),
+        replicate("dc2", changes),
+    ];
+    let state = commands.into_iter().fold(mesh(1, true), |state, command| run(&state, command));
+
+    let chain = chains(&state, ListenerForm::BuiltInProxy, None).remove(&(ADDRESS.parse().unwrap(), 80));
+    assert!(matches!(chain, Some(TransparentChain::Upstream(_))), "{chain:?}");
 }
