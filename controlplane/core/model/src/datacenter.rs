@@ -183,6 +183,10 @@ pub enum DetachOp {
     Release { secondary: Datacenter, tokens: BTreeSet<Uuid>, drain: Duration },
     /// In the secondary: makes it independent.
     Leave(Box<Leave>),
+    /// In another secondary: stores the tokens that detached datacenters have taken, in case it becomes the primary.
+    Remember { tokens: BTreeSet<Uuid> },
+    /// In the secondary: stores that both sides have retired their roots.
+    Finish,
     /// In the primary: forgets the released datacenter. A primary that is now alone becomes independent too.
     Part { secondary: Datacenter, used_token: Option<SecretHash> },
 }
@@ -212,6 +216,8 @@ pub struct Detachment {
     pub former_primary: Option<Datacenter>,
     /// The join token in the configuration, which cannot be used again.
     pub used_token: Option<SecretHash>,
+    /// Whether both sides have retired their roots. From then on, the former primary may have forgotten this datacenter.
+    pub is_finished: bool,
 }
 
 /// A text that is not the name of a datacenter.

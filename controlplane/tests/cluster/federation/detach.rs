@@ -101,6 +101,31 @@ async fn a_token_that_manages_only_the_secondary_needs_no_primary_and_leaves_wit
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_dns_token_leaves_with_its_datacenter_and_a_promoted_secondary_does_not_restore_it() {
+    let cluster = federation(3, ACLS).await;
+    let [dc1, dc2, dc3] = &cluster.servers[..] else { panic!("three servers") };
+    let [_, of_dns] = token(dc2, json!({"TemplatedPolicies": [{"TemplateName": "builtin/dns"}]})).await;
+    ok(dc2, "PUT", "/v1/agent/token/dns", &json!({"Token": of_dns})).await;
+
+    let policy = json!({"Name": "both", "Rules": "acl = \"write\"", "Datacenters": ["dc2", "dc3"]});
+    ok(dc2, "PUT", "/v1/acl/policy", &policy).await;
+    let [_, of_both] = token(dc2, json!({"Policies": [{"Name": "both"}]})).await;
+
+    until(dc3, &format!("/v1/acl/token/self?token={of_both}"), Value::is_object).await;
+    let snapshot = cluster.path().join("dc3.snap").display().to_string();
+    weft(dc3, &format!("snapshot save {snapshot}")).await.unwrap();
+
+    let file = cluster.path().join("dc2.token");
+    weft(dc2, &format!("datacenter detach dc2 --drain 0s --management-token-file {}", file.display())).await.unwrap();
+    assert_eq!([accepts(dc1, &of_dns).await, accepts(dc2, &of_dns).await], [false, true]);
+    assert_eq!([accepts(dc3, &of_both).await, accepts(dc2, &of_both).await], [true, false]);
+
+    weft(dc3, "datacenter promote dc3").await.unwrap();
+    weft(dc3, &format!("snapshot restore {snapshot}")).await.unwrap();
+    assert_eq!([accepts(dc3, &of_dns).await, accepts(dc3, &of_both).await], [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_absent_proxy_holds_up_the_detachment_until_an_operator_forces_it() {
     let cluster = federation(2, "").await;
     let dc2 = &cluster.servers[1];

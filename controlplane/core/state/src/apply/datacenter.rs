@@ -157,7 +157,7 @@ impl Txn {
         }
 
         let tables = &mut self.state.federation;
-        if expected.is_none() && federation.is_secondary() {
+        if federation.is_secondary() && (expected.is_none() || federation.epoch == 0) {
             tables.detachment = None;
         }
         if let Some(former) = expected.filter(|former| former.primary != federation.primary) {

@@ -19,6 +19,12 @@ impl Txn {
         match op {
             DetachOp::Release { secondary, tokens, drain } => self.release_secondary(secondary, tokens, *drain)?,
             DetachOp::Leave(leave) => self.leave_federation(leave)?,
+            DetachOp::Remember { tokens } => self.state.federation.released_tokens.extend(tokens.iter().copied()),
+            DetachOp::Finish => {
+                if let Some(detachment) = &mut self.state.federation.detachment {
+                    detachment.is_finished = true;
+                }
+            }
             DetachOp::Part { secondary, used_token } => self.part_from(secondary, *used_token),
         }
         self.touch(Topic::Datacenters);
@@ -146,6 +152,12 @@ impl State {
     #[must_use]
     pub fn has_released(&self, datacenter: &Datacenter) -> bool {
         self.federation.released.contains(datacenter)
+    }
+
+    /// The global tokens that detached datacenters have taken along.
+    #[must_use]
+    pub fn released_tokens(&self) -> BTreeSet<Uuid> {
+        self.federation.released_tokens.iter().copied().collect()
     }
 
     /// Whether this datacenter is still connected to one from which it separates.

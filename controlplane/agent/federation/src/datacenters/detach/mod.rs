@@ -70,13 +70,14 @@ impl Datacenters {
         }
 
         let global = state.global_tokens().map(|token| token.accessor).collect();
-        let here = self.survey(&global).await;
+        let here = self.survey(registry.name(), &global).await;
         let mut notes = here.delays;
 
         // Without an answer, a datacenter may use each of the tokens.
         let mut used_elsewhere = if options.is_forced { here.used.clone() } else { BTreeSet::new() };
         let members = if options.is_forced { Vec::new() } else { state.other_members() };
-        let answers = join_all(members.iter().map(|name| self.ask_datacenter(name, SURVEY, &here.used))).await;
+        let candidates = &here.used | &tokens::managing(&state, registry.name());
+        let answers = join_all(members.iter().map(|name| self.ask_datacenter(name, SURVEY, &candidates))).await;
         for (name, answer) in members.iter().zip(answers) {
             match answer {
                 Ok(there) => {
@@ -148,6 +149,7 @@ impl Datacenters {
             former_domain: Some(present.value.trust_domain.clone()),
             former_primary: if is_forced { None } else { Some(primary.clone()) },
             used_token: self.configured_token(),
+            is_finished: false,
         };
 
         let keys = self.0.parts.ca_seal_keys.clone();
@@ -182,15 +184,19 @@ impl Datacenters {
                 SURVEY.name
             ));
         }
-        Ok(self.survey(&tokens).await)
+        Ok(self.survey(caller, &tokens).await)
     }
 
-    async fn survey(&self, tokens: &BTreeSet<Uuid>) -> Survey {
+    async fn survey(&self, leaving: &Datacenter, tokens: &BTreeSet<Uuid>) -> Survey {
         let state = self.registry().store.current();
         let name = self.registry().name();
         let mut survey = Survey::default();
         if self.registry().has_acls {
-            survey.used = Queue::Duties.run(|| tokens::used(&state, name, tokens, now())).await;
+            let acl = &self.0.parts.acl;
+            let configured = [acl.default_token(), acl.dns_token(), acl.agent_token(), acl.registration_token()];
+            let users = tokens::Users { datacenter: name, leaving, configured: configured.each_ref().map(secret_hash) };
+            survey.used = Queue::Duties.run(|| tokens::used(&state, &users, tokens, now())).await;
+
             let holders = self.rollouts().holders().await;
             survey
                 .used

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
+use uuid::Uuid;
 use weft_ca::{config, retirement};
 use weft_calls::Call;
 use weft_host::detach::Straggler;
@@ -18,8 +20,7 @@ use weft_state::{State, StateView};
 use super::{Datacenters, needs_operator};
 
 /// Asks a secondary what holds up its primary's retirement of roots.
-pub(in crate::datacenters) const STRAGGLERS: Call<Retirement, Vec<Straggler>> =
-    Call::new("/weft/datacenter/stragglers");
+pub(in crate::datacenters) const STRAGGLERS: Call<Retiring, Vec<Straggler>> = Call::new("/weft/datacenter/stragglers");
 
 /// Asks the former primary what its retirement of roots waits for.
 pub(in crate::datacenters) const WAITS: Call<(), Vec<String>> = Call::new("/weft/datacenter/detach-waits");
@@ -39,6 +40,14 @@ const NAMED_MAX: usize = 10;
 
 const SUBJECT: &str = "detachment";
 
+/// What a primary tells its remaining secondaries while it retires its roots.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::datacenters) struct Retiring {
+    retirement: Retirement,
+    released_tokens: BTreeSet<Uuid>,
+}
+
 impl Datacenters {
     /// On the leader: takes each step of a detachment when it is due. Runs forever.
     pub(in crate::datacenters) async fn keep_detaching(&self) {
@@ -55,15 +64,14 @@ impl Datacenters {
                 continue;
             }
 
-            if self.registry().raft.leads()
-                && let Err(error) = self.take_step(&state).await
-            {
+            let leads = self.registry().raft.leads();
+            if leads && let Err(error) = self.take_step(&state).await {
                 tracing::debug!("a detachment cannot take its next step: {error:#}");
             }
 
             let is_late =
                 retirement.is_none_or(|current| retirement::has_lasted(&current, PATIENCE + current.drain, now()));
-            let waits = if is_late { self.waits_of_both_sides().await } else { Vec::new() };
+            let waits = if leads && is_late { self.waits_of_both_sides().await } else { Vec::new() };
             self.report(SUBJECT, if waits.is_empty() { Ok(()) } else { Err(waits.join("; ")) });
 
             sleep(PAUSE).await;
@@ -81,18 +89,27 @@ impl Datacenters {
             return self.write_ca(ca.modify_index, next).await;
         }
 
-        if let Some(primary) = state.former_primary()
-            && ca.value.retiring().is_none()
-            && self.ask_datacenter(primary, WAITS, &()).await.is_ok_and(|waits| waits.is_empty())
-        {
-            // The primary no longer answers once it has forgotten this datacenter, so a failure proves nothing by itself.
-            if let Err(why) = self.ask_datacenter(primary, PART, &()).await {
-                anyhow::ensure!(self.ask_datacenter(primary, WAITS, &()).await.is_err(), why);
-                tracing::warn!(%primary, "the former primary may still list this datacenter: `weft datacenter forget` removes it");
-            }
-            self.registry().propose(FederationOp::Forget(primary.clone())).await.map_err(anyhow::Error::msg)?;
+        match state.former_primary() {
+            Some(primary) if ca.value.retiring().is_none() => self.part_from(state, primary).await,
+            Some(_) | None => Ok(()),
         }
-        Ok(())
+    }
+
+    /// Ends the connection to the former primary once that has retired its roots too.
+    async fn part_from(&self, state: &State, primary: &Datacenter) -> anyhow::Result<()> {
+        // The primary no longer answers once it has forgotten this datacenter, so the next leader could not ask it.
+        if !is_finished(state) {
+            if !self.ask_datacenter(primary, WAITS, &()).await.is_ok_and(|waits| waits.is_empty()) {
+                return Ok(());
+            }
+            self.write_detachment(DetachOp::Finish).await.map_err(anyhow::Error::msg)?;
+        }
+
+        if let Err(why) = self.ask_datacenter(primary, PART, &()).await {
+            anyhow::ensure!(self.ask_datacenter(primary, WAITS, &()).await.is_err(), why);
+            tracing::warn!(%primary, "the former primary may still list this datacenter: `weft datacenter forget` removes it");
+        }
+        self.registry().propose(FederationOp::Forget(primary.clone())).await.map_err(anyhow::Error::msg)
     }
 
     /// The proxies and secondaries for which the current stage waits.
@@ -106,6 +123,7 @@ impl Datacenters {
 
         let mut stragglers = self.rollouts().stragglers(&asked.roots, asked.since).await;
         let members = state.other_members();
+        let asked = Retiring { retirement: asked, released_tokens: state.released_tokens() };
         let answers = join_all(members.iter().map(|name| self.ask_datacenter(name, STRAGGLERS, &asked))).await;
         for (name, answer) in members.iter().zip(answers) {
             // A silent secondary keeps renewing its leaves, so only an operator ends the wait for it.
@@ -158,6 +176,7 @@ impl Datacenters {
 
         match self.ask_datacenter(primary, WAITS, &()).await {
             Ok(theirs) => waits.extend(theirs),
+            Err(_) if is_finished(&state) => {}
             Err(_) => waits.push(format!(
                 "{primary} does not answer; `weft datacenter forget --force {primary}` stops waiting for it"
             )),
@@ -172,11 +191,14 @@ impl Datacenters {
     pub(in crate::datacenters) async fn answer_stragglers(
         &self,
         caller: &Datacenter,
-        asked: Retirement,
+        Retiring { retirement: asked, released_tokens }: Retiring,
     ) -> Result<Vec<Straggler>, String> {
         let state = self.registry().store.current();
         if state.place().is_none_or(|place| place.primary != *caller) {
             return Err(format!("datacenter {caller} is not the primary"));
+        }
+        if !released_tokens.is_subset(&state.released_tokens()) {
+            self.write_detachment(DetachOp::Remember { tokens: released_tokens }).await?;
         }
 
         let ca = StateView::untracked(&state).ca().map(|ca| ca.value).unwrap_or_default();
@@ -217,6 +239,10 @@ impl Datacenters {
         }
         self.write_detachment(DetachOp::Part { secondary: caller.clone(), used_token: self.configured_token() }).await
     }
+}
+
+fn is_finished(state: &State) -> bool {
+    state.detachment().is_some_and(|detachment| detachment.is_finished)
 }
 
 /// The reasons of the first stragglers, and the number of the others.
