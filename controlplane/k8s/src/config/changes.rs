@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
 use super::entries::{Entries, EntryKey, StoredEntry, WantedEntry};
-use super::linked::{handed_over, is_resource, with_heirs, with_interest};
+use super::linked::{HAS_RESOURCE, handed_over, heir_with_resource, is_resource, with_heirs, with_interest};
 use crate::names::{CLUSTER_META, EXTERNAL_SOURCE, SOURCE_META};
 use crate::settings::Settings;
 
@@ -42,8 +42,9 @@ impl Entries<'_> {
     fn whole(&self, settings: &Settings, key: &EntryKey, wanted: &WantedEntry) -> Value {
         let stored = self.stored.get(key);
 
-        // An heir may still have the resource that this cluster has deleted.
+        // An heir still has the resource that this cluster has deleted.
         if let Some(stored) = stored
+            && heir_with_resource(stored).is_some()
             && let Some(entry) = handed_over(stored)
             && stored.source.as_deref().is_some_and(is_resource)
             && !is_resource(&wanted.source)
@@ -67,10 +68,16 @@ impl Entries<'_> {
         with_heirs(entry, &heirs)
     }
 
-    fn declared_in(&self, (kind, name): &EntryKey) -> String {
-        if *kind != Kind::ServiceDefaults {
-            return String::new();
+    /// What this cluster says about itself as an heir of an entry.
+    fn declared_in(&self, key: &EntryKey) -> String {
+        let (kind, name) = key;
+        let mut words = Vec::new();
+        if self.with_equal_resource.contains(key) {
+            words.push(HAS_RESOURCE);
         }
-        self.declared.get(name).cloned().unwrap_or_default()
+        if *kind == Kind::ServiceDefaults {
+            words.extend(self.declared.get(name).map(String::as_str));
+        }
+        words.join(" ")
     }
 }

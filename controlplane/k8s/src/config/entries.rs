@@ -37,8 +37,8 @@ pub(crate) struct StoredEntry {
     /// In a linked cluster, the ports of its own Service's resolver.
     pub(super) ports: Vec<VirtualPort>,
     pub(super) linked: Option<LinkedEntry>,
-    /// The linked clusters that need the entry, besides the one that has written it. Each has the protocols that its
-    /// Services declare.
+    /// The linked clusters that need the entry, besides the one that has written it. Each says whether it has the
+    /// resource too, and which protocols its Services declare.
     pub(super) heirs: BTreeMap<String, String>,
 }
 
@@ -88,6 +88,8 @@ pub(crate) struct Entries<'a> {
     pub(crate) frozen: BTreeSet<EntryKey>,
     /// The entries of linked clusters that this one would otherwise write itself.
     pub(super) needed: BTreeSet<EntryKey>,
+    /// Those of them for which this cluster has an equal resource.
+    pub(super) with_equal_resource: BTreeSet<EntryKey>,
     /// The sources whose entries are deleted, even if a linked cluster has written them or needs them.
     pub(crate) withdrawn: BTreeSet<String>,
     pub(super) remote: RemoteServices,
@@ -106,6 +108,7 @@ impl<'a> Entries<'a> {
             wanted: BTreeMap::new(),
             frozen: BTreeSet::new(),
             needed: BTreeSet::new(),
+            with_equal_resource: BTreeSet::new(),
             withdrawn: BTreeSet::new(),
             remote: linked::remote_services(stored),
             linked_owners: linked::owners(stored),

@@ -163,6 +163,31 @@ fn an_entry_stays_until_the_last_equal_resource_is_deleted() {
 }
 
 #[test]
+fn a_deleted_resource_is_not_handed_round_among_clusters_that_only_need_its_entry() {
+    let spec = json!({"protocol": "http", "maxInboundConnections": 7});
+    let resource =
+        json!({"kind": "ServiceDefaults", "metadata": {"namespace": "shop", "name": "backend"}, "spec": spec});
+    let key = (Kind::ServiceDefaults, "shop/backend".to_owned());
+
+    for holders in [&["dc1"][..], &["dc2"], &["dc3"], &["dc1", "dc3"], &["dc3", "dc2"]] {
+        let mut world = World::default();
+        for datacenter in ["dc1", "dc2", "dc3"] {
+            world.set(datacenter, shop(&["api"]));
+        }
+        for holder in holders {
+            world.set(holder, [shop(&["api"]), vec![resource.clone()]].concat());
+        }
+
+        for holder in holders {
+            assert_eq!(world.entries[&key]["MaxInboundConnections"], 7, "{holders:?}");
+            world.set(holder, shop(&["api"]));
+        }
+        assert!(world.entries[&key]["MaxInboundConnections"].is_null(), "{holders:?}");
+        assert_eq!(world.entries[&key]["Protocol"], "http");
+    }
+}
+
+#[test]
 fn a_namespace_that_one_cluster_closes_is_closed_in_all() {
     let mut closed = shop(&["api"]);
     closed[0]["metadata"]["annotations"] = json!({"weft.internal/default-policy": "deny"});

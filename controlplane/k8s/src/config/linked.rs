@@ -21,6 +21,9 @@ use crate::lenient;
 use crate::names::{CLUSTER_META, DERIVED_META, DIGEST_META, OFFERED_META, OPENED_META, SHARED_META, SOURCE_META};
 use crate::settings::Settings;
 
+/// Precedes the protocols of an heir that has the entry's resource too.
+pub(super) const HAS_RESOURCE: &str = "resource";
+
 /// A stored entry that another linked cluster has written.
 #[derive(Clone)]
 pub(crate) struct LinkedEntry {
@@ -132,10 +135,18 @@ pub(super) fn with_heirs(mut entry: Value, heirs: &BTreeMap<String, String>) -> 
     entry
 }
 
-/// This cluster's entry as one of its first heir; `None` if it has no heir.
+/// The first heir that has the entry's resource too.
+pub(super) fn heir_with_resource(stored: &StoredEntry) -> Option<&String> {
+    let (heir, _) = stored.heirs.iter().find(|(_, declared)| declared.split(' ').any(|word| word == HAS_RESOURCE))?;
+    Some(heir)
+}
+
+/// This cluster's entry as one of an heir, preferably of one with its resource; `None` if it has no heir.
 pub(super) fn handed_over(stored: &StoredEntry) -> Option<Value> {
+    let heir = heir_with_resource(stored).or(stored.heirs.keys().next())?;
     let mut heirs = stored.heirs.clone();
-    let (heir, _) = heirs.pop_first()?;
+    heirs.remove(heir);
+
     let mut entry = with_heirs(stored.document.clone()?, &heirs);
     entry["Meta"][CLUSTER_META] = json!(heir);
     Some(entry)

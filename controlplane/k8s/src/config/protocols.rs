@@ -7,6 +7,7 @@ use weft_model::config_entry::Kind;
 
 use super::entries::Entries;
 use super::fields::ProtocolFields;
+use super::linked::HAS_RESOURCE;
 use crate::lenient;
 use crate::names::DERIVED_META;
 use crate::pod::registration::Group;
@@ -96,7 +97,7 @@ impl Protocols {
 
 /// `PORT=PROTOCOL` for as many ports as fit into a value of `Meta`.
 fn encode_list(ports: &BTreeMap<String, String>) -> String {
-    const BYTES_MAX: usize = 512;
+    const BYTES_MAX: usize = 512 - HAS_RESOURCE.len();
 
     let mut list = String::new();
     for item in ports.iter().map(|(port, protocol)| format!("{port}={protocol} ")) {

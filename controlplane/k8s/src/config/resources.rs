@@ -332,6 +332,7 @@ fn add(
             // The servers write the status of a canary, which only one resource can show.
             Some(linked) if linked.digest == digest && entry.kind() != Kind::Canary => {
                 entries.need(&key);
+                entries.with_equal_resource.insert(key);
                 return Ok(());
             }
             Some(linked) => {
