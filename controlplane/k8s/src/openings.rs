@@ -20,7 +20,7 @@ use crate::report::Problem;
 use crate::settings::Settings;
 
 /// Precedes the name of the namespace in the source of an entry from [`close_in_linked_clusters`].
-const CLOSED_SOURCE: &str = "the default deny of ";
+pub(crate) const CLOSED_SOURCE: &str = "the default deny of ";
 
 /// An annotation of a namespace, with its open and its closed value.
 #[derive(Clone, Copy, Debug)]

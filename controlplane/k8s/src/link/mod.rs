@@ -22,8 +22,8 @@ use crate::installation::Installation;
 use crate::kubernetes::resource::{CONFIG_MAP, DEPLOYMENT, NAMESPACE, SECRET, STATEFUL_SET};
 use crate::kubernetes::{Kubernetes, Object};
 use crate::lenient;
-use crate::names::{GATEWAY_LABEL, SOURCE_META};
-use crate::openings::allows_by_default;
+use crate::names::{CLUSTER_META, GATEWAY_LABEL, SOURCE_META};
+use crate::openings::{CLOSED_SOURCE, allows_by_default};
 use crate::owners::mirroring::mirror;
 
 /// One of the two installations of a link.
@@ -46,7 +46,10 @@ pub struct Facts {
     /// The name of the Secret for a join token.
     pub secret: String,
     pub has_acls: bool,
-    pub has_gateways: bool,
+    /// The name of the Secret with the management token; empty without ACLs.
+    pub management_secret: String,
+    /// `None` without mesh gateways.
+    pub gateway_replicas: Option<u64>,
     pub is_linked: bool,
     pub allows_by_default: bool,
     /// The namespaces of applications in the mesh.
@@ -83,10 +86,53 @@ struct RolloutStatus {
     ready_replicas: u64,
 }
 
-/// Whether a controller has derived a config entry from Services, routes or namespaces.
-#[must_use]
-pub fn is_derived(entry: &Value) -> bool {
-    lenient::decode::<EntryHeader>(entry).meta.get(SOURCE_META).is_some_and(|source| !is_resource(source))
+/// Where a config entry comes from.
+#[derive(Debug, PartialEq, Eq)]
+pub enum EntrySource {
+    /// No controller has written it.
+    User,
+    /// One of weft's resources.
+    Resource,
+    /// This namespace allows calls without an intention.
+    OpenNamespace(String),
+    /// This namespace of a linked cluster requires intentions.
+    ClosedNamespace(String),
+    /// A controller has derived it from Services or routes.
+    Other,
+}
+
+impl EntrySource {
+    #[must_use]
+    pub fn of(entry: &Value) -> Self {
+        let EntryHeader { meta, .. } = lenient::decode(entry);
+        let Some(source) = meta.get(SOURCE_META) else { return Self::User };
+
+        if is_resource(source) {
+            Self::Resource
+        } else if let Some(namespace) = source.strip_prefix(CLOSED_SOURCE) {
+            Self::ClosedNamespace(namespace.to_owned())
+        } else if let Some((kind, namespace)) = source.split_once(' ')
+            && kind == NAMESPACE.kind
+        {
+            Self::OpenNamespace(namespace.to_owned())
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Whether a controller has derived the entry from Services, routes or namespaces.
+    #[must_use]
+    pub const fn is_derived(&self) -> bool {
+        !matches!(self, Self::User | Self::Resource)
+    }
+}
+
+impl Facts {
+    /// Whether the controller of this installation has written a config entry.
+    #[must_use]
+    pub fn owns(&self, entry: &Value) -> bool {
+        lenient::decode::<EntryHeader>(entry).meta.get(CLUSTER_META) == Some(&self.owner)
+    }
 }
 
 #[allow(clippy::missing_errors_doc, reason = "each method fails if the API server does")]
@@ -116,6 +162,7 @@ impl<'a> Member<'a> {
         };
 
         let config_map = installation.read(&CONFIG_MAP, "controller").await?;
+        let gateways = kubernetes.get(&DEPLOYMENT, &settings.own("mesh-gateway")).await?;
         let has_acls = settings.bootstrap_token.is_some();
         let facts = Facts {
             datacenter: settings.datacenter.clone(),
@@ -131,7 +178,8 @@ impl<'a> Member<'a> {
             }),
             secret: settings.own("link").name,
             has_acls,
-            has_gateways: kubernetes.get(&DEPLOYMENT, &settings.own("mesh-gateway")).await?.is_some(),
+            management_secret: settings.bootstrap_token.as_ref().map(|secret| secret.name.clone()).unwrap_or_default(),
+            gateway_replicas: gateways.map(|found| lenient::decode::<WorkloadSpec>(&found.spec).replicas),
             is_linked: settings.is_linked,
             allows_by_default: settings.get(&ALLOW_BY_DEFAULT),
             namespaces: namespaces.iter().map(|found| (found.name().to_owned(), described(found))).collect(),

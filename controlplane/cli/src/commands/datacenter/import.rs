@@ -17,12 +17,25 @@ use crate::commands::apply::transaction::{self, Step, refused};
 /// The kinds of which a federation has one entry for all its services.
 const GLOBAL_KINDS: [Kind; 4] = [Kind::ProxyDefaults, Kind::ClusterDefaults, Kind::Mesh, Kind::ExportedServices];
 
+const TEMPORARY_KINDS: [Kind; 2] = [Kind::Grant, Kind::Canary];
+
 /// A config entry, with the fields that all kinds have.
 pub(crate) type Entry = Json<EntryRow<'static>>;
 
+/// Which entries an import may write.
+#[derive(Clone, Copy)]
+pub(crate) enum Extent {
+    /// New entries of single services.
+    Services,
+    /// Also new entries for all services.
+    Global,
+    /// Also those for which this function holds, given the primary's entry and the imported one.
+    Replacing(fn(&Value, &Value) -> bool),
+}
+
 /// What an import would write.
 pub(crate) struct Import {
-    /// Each step creates an entry.
+    /// Each step writes an entry.
     steps: Vec<Step>,
     /// The plan of the primary for the steps; `None` without steps.
     pub(super) plan: Option<Plan>,
@@ -32,8 +45,17 @@ pub(crate) struct Import {
 
 /// The config entries of all lasting kinds. An imported grant would overrule the denials of the whole federation.
 pub(crate) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
+    entries_of(client, |kind| !TEMPORARY_KINDS.contains(&kind)).await
+}
+
+/// The config entries that no import copies.
+pub(crate) async fn temporary_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
+    entries_of(client, |kind| TEMPORARY_KINDS.contains(&kind)).await
+}
+
+async fn entries_of(client: &Client, is_listed: fn(Kind) -> bool) -> Result<Vec<Entry>, Failure> {
     let mut all = Vec::new();
-    for kind in KINDS.iter().filter(|row| !matches!(row.kind, Kind::Grant | Kind::Canary)) {
+    for kind in KINDS.iter().filter(|row| is_listed(row.kind)) {
         let listed = client.get(format!("/v1/config/{}", kind.name)).read::<Vec<Value>>().await;
         // The server is older than the kind.
         if matches!(listed, Err(ClientError::Status { code: Some(ErrorCode::UnknownKind), .. })) {
@@ -46,22 +68,24 @@ pub(crate) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failur
 }
 
 impl Import {
-    /// Plans the import of the entries that the primary lacks. Those for all services need `with_global`.
-    pub(crate) async fn plan(primary: &Client, entries: &[Entry], with_global: bool) -> Result<Self, Failure> {
+    /// Plans the import of the entries that the primary lacks.
+    pub(crate) async fn plan(primary: &Client, entries: &[&Entry], extent: Extent) -> Result<Self, Failure> {
         let mut steps = Vec::new();
         let mut left = Vec::new();
         for entry in entries {
             let path = format!("/v1/config/{}/{}", entry.typed.kind, encode_segment(name(entry)));
             let there = primary.get(path).fetch_optional().await.context("Error reading from the primary")?;
-            let reason = match there.map(|there| writable(&there)) {
-                Some(there) if there == writable(&entry.raw) => continue,
-                Some(_) => "the primary has another entry with this name",
-                None if is_global(entry) && !with_global => {
+            let is_replaced = |there| matches!(extent, Extent::Replacing(replaces) if replaces(there, &entry.raw));
+            let reason = match &there {
+                Some(there) if writable(there) == writable(&entry.raw) => continue,
+                Some(there) if !is_replaced(there) => "the primary has another entry with this name",
+                None if is_global(entry) && matches!(extent, Extent::Services) => {
                     "it concerns all services of all datacenters, and needs --import-global"
                 }
-                None if entry.raw["PrivateKey"] == "hidden" => "the API does not return its private key",
-                None => {
-                    let config = ConfigRequest { verb: "cas".to_owned(), index: 0, entry: writable(&entry.raw) };
+                Some(_) | None if entry.raw["PrivateKey"] == "hidden" => "the API does not return its private key",
+                Some(_) | None => {
+                    let index = there.as_ref().and_then(|there| there["ModifyIndex"].as_u64()).unwrap_or_default();
+                    let config = ConfigRequest { verb: "cas".to_owned(), index, entry: writable(&entry.raw) };
                     steps.push(Step { object: object(entry), config });
                     continue;
                 }

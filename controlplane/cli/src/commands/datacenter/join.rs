@@ -12,7 +12,7 @@ use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::{Client, ClientError, HttpFlags};
 
 use super::OVERVIEW;
-use super::import::{self, Import};
+use super::import::{self, Extent, Import};
 use crate::output::{self, printable};
 use crate::{changes, impact};
 
@@ -89,7 +89,8 @@ impl Join {
                 lost.push(policy_line);
             }
 
-            let import = Import::plan(&there, &entries, self.import_global).await?;
+            let extent = if self.import_global { Extent::Global } else { Extent::Services };
+            let import = Import::plan(&there, &Vec::from_iter(&entries), extent).await?;
             if let Some(plan) = &import.plan {
                 output::print(&format!("The import into {primary}:\n{}", changes::plan(plan)))?;
             }

@@ -1,5 +1,7 @@
 //! The tokens with which the primary accepts the servers and the controller of a secondary.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use serde_json::json;
 use weft_api::wire::datacenters::{DetachRequest, JoinTokenAnswer, JoinTokenRequest};
@@ -16,6 +18,16 @@ struct Named {
     #[serde(rename = "ID")]
     id: uuid::Uuid,
     name: String,
+    hash: String,
+}
+
+/// An ACL object that the primary replaces, unless it has an equal one. Local tokens refer to it by its ID.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct AclObject {
+    pub(super) description: String,
+    pub(super) id: uuid::Uuid,
+    /// The hash of its content.
+    pub(super) hash: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -25,6 +37,7 @@ struct Token {
     accessor: uuid::Uuid,
     description: String,
     local: bool,
+    hash: String,
     policies: Option<Vec<Named>>,
 }
 
@@ -73,13 +86,16 @@ pub(super) async fn store(primary: &Client, wanted: &Credentials, is_accepted: b
 }
 
 /// The policies, roles and global tokens that neither the servers nor the controller `owner` has created.
-pub(super) async fn made_by_users(client: &Client, owner: &str) -> Result<Vec<String>, ClientError> {
+pub(super) async fn made_by_users(client: &Client, owner: &str) -> Result<BTreeSet<AclObject>, ClientError> {
     let prefix = format!("{owner}_");
-    let mut objects = Vec::new();
+    let mut objects = BTreeSet::new();
     for (kind, path) in [("policy", "/v1/acl/policies"), ("role", "/v1/acl/roles")] {
         let listed: Vec<Named> = client.get(path).read().await?;
-        let others = listed.iter().filter(|named| !is_reserved(named.id) && !named.name.starts_with(&prefix));
-        objects.extend(others.map(|named| format!("the ACL {kind} {}", named.name)));
+        for Named { id, name, hash } in listed {
+            if !is_reserved(id) && !name.starts_with(&prefix) {
+                objects.insert(AclObject { description: format!("the ACL {kind} {name}"), id, hash });
+            }
+        }
     }
 
     let management: Token = client.get("/v1/acl/token/self").read().await?;
@@ -87,10 +103,16 @@ pub(super) async fn made_by_users(client: &Client, owner: &str) -> Result<Vec<St
         let is_generated =
             token.accessor == management.accessor || token.description == DetachRequest::TOKEN_DESCRIPTION;
         if !is_generated && !token.policy_names().any(|name| name.starts_with(&prefix)) {
-            objects.push(format!("the global token {} ({:?})", token.accessor, token.description));
+            let description = format!("the global token {} ({:?})", token.accessor, token.description);
+            objects.insert(AclObject { description, id: token.accessor, hash: token.hash });
         }
     }
     Ok(objects)
+}
+
+pub(super) async fn has_global_token(client: &Client) -> Result<bool, ClientError> {
+    let own: Token = client.get("/v1/acl/token/self").read().await?;
+    Ok(!own.local)
 }
 
 async fn global_tokens(client: &Client) -> Result<Vec<Token>, ClientError> {

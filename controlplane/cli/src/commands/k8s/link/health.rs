@@ -10,6 +10,10 @@ pub(crate) fn faults(links: &Links, is_linked: bool) -> Vec<String> {
     let Some((own, others)) = links.datacenters.split_first() else { return Vec::new() };
     let mut faults = Vec::new();
 
+    if own.role.is(DatacenterRole::Secondary) && others.is_empty() {
+        faults.push(format!("{} is a secondary, but knows no primary", own.name));
+    }
+
     for other in others {
         let name = &other.name;
         if !other.reachable {

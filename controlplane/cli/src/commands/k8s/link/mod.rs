@@ -28,7 +28,7 @@ use plan::{Inventory, Plan};
 use side::{Cluster, Side, until};
 use values::Values;
 
-use crate::commands::datacenter::import::{self, Import};
+use crate::commands::datacenter::import::{self, Extent, Import};
 use crate::commands::datacenter::join;
 use crate::output::{self, printable};
 
@@ -102,12 +102,12 @@ impl Link {
             Some(secondary) => secondary.inventory().await?,
             None => self.future_installation(primary.facts())?,
         };
-        self.announce(&Plan::new(&primary.inventory().await?, &theirs, self.manifests))?;
+        self.announce(&self.plan(&primary, &theirs).await?)?;
         if self.dry_run {
             return output::finish("Dry run: nothing was written.");
         }
 
-        if self.configure(&primary, &Values::new(primary.facts(), self.node_port)).await? {
+        if self.configure(&primary, &Values::new(self.node_port)).await? {
             return Ok(UNFINISHED);
         }
         primary.await_gateways().await?;
@@ -137,10 +137,25 @@ impl Link {
         }
 
         let mut facts =
-            Facts { datacenter: name.to_string(), has_gateways: false, is_linked: false, ..primary.clone() };
+            Facts { datacenter: name.to_string(), gateway_replicas: None, is_linked: false, ..primary.clone() };
         facts.release.get_or_insert_with(|| "weft".to_owned());
         facts.shared_values["global"]["datacenter"] = json!(name);
         Ok(Inventory { context: self.secondary.clone(), facts, ..Inventory::default() })
+    }
+
+    async fn plan(&self, primary: &Side<'_>, theirs: &Inventory) -> Result<Plan, Failure> {
+        let ours = primary.inventory().await?;
+        let mut plan = Plan::new(&ours, theirs, self.manifests);
+
+        // Later batches of the import can depend on this one, so the primary judges them only before it stores them.
+        if plan.obstacles.is_empty()
+            && !theirs.is_accepted()
+            && let Some(batch) = plan::to_import(&theirs.entries, &ours.entries).chunks(IMPORT_BATCH).next()
+        {
+            let import = Import::plan(&primary.client, batch, Extent::Replacing(plan::yields_to)).await?;
+            plan.losses.extend(plan::refused(&import.left, batch));
+        }
+        Ok(plan)
     }
 
     /// Prints the plan, and fails if something prevents it.
@@ -156,7 +171,7 @@ impl Link {
 
         let mut obstacles = plan.obstacles.clone();
         if !plan.losses.is_empty() && !self.discard {
-            obstacles.push(format!("{} would lose data: give the primary the same, or add --discard", self.secondary));
+            obstacles.push(format!("{} would lose data: move it to the primary, or add --discard", self.secondary));
         }
         if obstacles.is_empty() {
             return Ok(());
@@ -201,9 +216,7 @@ impl Link {
 
     async fn install<'a>(&self, cluster: &'a Cluster<'_>, facts: &Facts, env: &Env) -> Result<Side<'a>, Failure> {
         self.say(&format!("Installing weft in {}", cluster.context))?;
-        cluster
-            .upgrade(facts, &[facts.shared_values.to_string(), Values::new(facts, self.node_port).yaml(facts)])
-            .await?;
+        cluster.upgrade(facts, &[facts.shared_values.to_string(), Values::new(self.node_port).yaml(facts)]).await?;
 
         let side = cluster.installed(env).await?;
         side.await_gateways().await?;
@@ -225,7 +238,7 @@ impl Link {
         let patience = if has_token { self.wait.0.min(Duration::from_secs(30)) } else { Duration::ZERO };
         let has_met = until(patience, async || primary.connection_to(secondary).await.map(drop)).await.is_ok();
 
-        let mut values = Values::new(facts, self.node_port);
+        let mut values = Values::new(self.node_port);
         if !has_met {
             values.set_join_token(credentials::join_token(&primary.client, &facts.datacenter).await?);
         }
@@ -242,10 +255,20 @@ impl Link {
         until(self.wait.0, async || join::check_join(&secondary.client).await).await?;
 
         let present = import::config_entries(&primary.client).await?;
-        let missing = plan::to_import(import::config_entries(&secondary.client).await?, &present);
+        let theirs = import::config_entries(&secondary.client).await?;
+        let missing = plan::to_import(&theirs, &present);
         let mut is_complete = !self.discard && secondary.overview().await?.set_aside == 0;
         for batch in missing.chunks(IMPORT_BATCH) {
-            let import = Import::plan(&primary.client, batch, true).await?;
+            let import = Import::plan(&primary.client, batch, Extent::Replacing(plan::yields_to)).await?;
+            let losses = plan::refused(&import.left, batch);
+            if !losses.is_empty() && !self.discard {
+                return Err(Failure::new(format!(
+                    "Not joined, because {} refuses these entries. Change them, or add --discard:{}",
+                    self.primary,
+                    join::list(&losses)
+                )));
+            }
+
             import.commit(&primary.client).await?;
             if !import.left.is_empty() {
                 is_complete = false;

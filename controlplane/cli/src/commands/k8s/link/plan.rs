@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
-use weft_k8s::link::{Facts, is_derived};
+use weft_k8s::link::{EntrySource, Facts};
 use weft_model::config_entry::Kind;
 use weft_model::feature::LINKED_CLUSTERS;
 use weft_model::names::namespace::{DEFAULT, split};
 
+use super::credentials::AclObject;
 use crate::commands::datacenter::import::{Entry, is_global, object, writable};
 
 /// What a cluster has.
@@ -19,9 +20,15 @@ pub(super) struct Inventory {
     pub(super) servers: Servers,
     pub(super) overview: Overview,
     pub(super) entries: Vec<Entry>,
+    /// Its grants and canaries.
+    pub(super) temporary_entries: Vec<Entry>,
+    /// The full names of its services, and of those of its secondaries.
+    pub(super) services: BTreeSet<String>,
     pub(super) default_policy: String,
     /// The policies, roles and global tokens of users.
-    pub(super) acl_objects: Vec<String>,
+    pub(super) acl_objects: BTreeSet<AclObject>,
+    /// Whether its management token is valid in the whole federation.
+    pub(super) has_global_token: bool,
     pub(super) has_peers: bool,
 }
 
@@ -56,6 +63,21 @@ impl Inventory {
     fn has_other_members(&self) -> bool {
         self.overview.others.iter().any(|known| !known.role.is(DatacenterRole::Independent))
     }
+
+    /// Whether each namespace allows calls without an intention. This includes the namespaces of linked clusters.
+    fn open_namespaces(&self) -> BTreeMap<String, bool> {
+        let mut namespaces = BTreeMap::new();
+        for entry in &self.entries {
+            match EntrySource::of(&entry.raw) {
+                EntrySource::OpenNamespace(name) => drop(namespaces.entry(name).or_insert(true)),
+                EntrySource::ClosedNamespace(name) => drop(namespaces.insert(name, false)),
+                EntrySource::User | EntrySource::Resource | EntrySource::Other => {}
+            }
+        }
+
+        namespaces.extend(self.facts.namespaces.iter().map(|(name, own)| (name.clone(), own.allows_by_default)));
+        namespaces
+    }
 }
 
 impl Plan {
@@ -71,7 +93,16 @@ impl Plan {
             plan.compare_namespaces(primary, secondary);
         }
         if matches!(secondary.servers, Servers::AtLevel(_)) && !secondary.is_accepted() {
-            plan.compare_data(primary, secondary);
+            plan.check_openings(primary, secondary);
+            plan.check_openings(secondary, primary);
+            plan.compare_entries(primary, secondary);
+            plan.compare_other_data(primary, secondary);
+        }
+        if secondary.is_accepted() && secondary.has_global_token {
+            plan.notes.push(format!(
+                "the Secret {} in {} has a management token of the whole federation: after the link, replace it with a new UUID, which the controller turns into a local token",
+                secondary.facts.management_secret, secondary.context
+            ));
         }
         plan
     }
@@ -174,27 +205,62 @@ impl Plan {
 
     /// A namespace that one cluster has closed is closed in both, which would stop calls in the other.
     fn compare_namespaces(&mut self, primary: &Inventory, secondary: &Inventory) {
-        for (namespace, ours) in &primary.facts.namespaces {
-            let Some(theirs) = secondary.facts.namespaces.get(namespace) else { continue };
-            if ours.is_mirrored != theirs.is_mirrored {
+        let in_federation = primary.open_namespaces();
+        for (namespace, theirs) in &secondary.facts.namespaces {
+            let Some(&is_open) = in_federation.get(namespace) else { continue };
+            let ours = primary.facts.namespaces.get(namespace);
+
+            if ours.is_some_and(|ours| ours.is_mirrored != theirs.is_mirrored) {
                 self.obstacles.push(format!("only one cluster mirrors the namespace {namespace}, so its services have other identities: give both the same label weft.internal/namespace"));
-            } else if ours.allows_by_default != theirs.allows_by_default {
-                let open = if ours.allows_by_default { &primary.context } else { &secondary.context };
+            } else if is_open != theirs.allows_by_default {
+                let open = match (is_open, ours) {
+                    (true, Some(_)) => primary.context.clone(),
+                    (true, None) => format!("a cluster that is linked to {}", primary.context),
+                    (false, _) => secondary.context.clone(),
+                };
+                self.obstacles.push(only_one_allows(&open, namespace));
+            }
+        }
+    }
+
+    /// An open namespace of one side also opens the services that the other side runs outside such a namespace, for example on
+    /// machines.
+    fn check_openings(&mut self, opening: &Inventory, other: &Inventory) {
+        if other.default_policy == "allow" {
+            return;
+        }
+        let present = BTreeSet::from_iter(other.entries.iter().map(object));
+        let compared = other.open_namespaces();
+
+        for entry in opening.entries.iter().filter(|entry| !present.contains(&object(entry))) {
+            let Some(opened) = opened_namespace(entry) else { continue };
+            if compared.contains_key(&opened) || opened == opening.facts.namespace {
+                continue;
+            }
+
+            let (namespace, name) = split(entry.typed.document.name.as_deref().unwrap_or_default());
+            let is_covered =
+                |service: &&String| split(service).0 == namespace && [split(service).1, "*"].contains(&name);
+            if let Some(service) = other.services.iter().find(is_covered) {
                 self.obstacles.push(format!(
-                    "only {open} allows calls to the namespace {namespace} without an intention: run \"weft k8s default-deny {namespace}\" there"
+                    "the link would let every service call {service} of {}, because {}",
+                    other.context,
+                    only_one_allows(&opening.context, &opened)
                 ));
             }
         }
     }
 
-    fn compare_data(&mut self, primary: &Inventory, secondary: &Inventory) {
+    fn compare_entries(&mut self, primary: &Inventory, secondary: &Inventory) {
         let [first, second] = [primary, secondary].map(|side| &side.context);
         let [ours, theirs] = [primary, secondary]
             .map(|side| BTreeMap::from_iter(side.entries.iter().map(|entry| (object(entry), entry))));
 
         for (name, entry) in &theirs {
-            let is_derived = is_derived(&entry.raw);
-            match ours.get(name) {
+            let is_derived = EntrySource::of(&entry.raw).is_derived();
+            match ours.get(name).filter(|other| !yields_to(&other.raw, &entry.raw)) {
+                // An interrupted run has imported it.
+                Some(other) if is_derived && secondary.facts.owns(&other.raw) => {}
                 Some(_) if is_derived && entry.typed.kind == Kind::ApiGateway.as_str() => self.obstacles.push(format!(
                     "both clusters have the {name}: rename one Gateway, or give one IngressClass the annotation weft.internal/gateway-name"
                 )),
@@ -216,13 +282,28 @@ impl Plan {
             }
         }
 
-        self.losses.extend(
-            secondary
-                .acl_objects
-                .iter()
-                .filter(|object| !primary.acl_objects.contains(object) && !object.contains(&primary.facts.owner))
-                .cloned(),
-        );
+        for (own, other, side) in [(&ours, &theirs, secondary), (&theirs, &ours, primary)] {
+            let is_felt = |entry: &Entry| is_mesh_wide(entry) || side.facts.namespaces.contains_key(namespace(entry));
+            let new = own.iter().filter(|(name, entry)| {
+                !EntrySource::of(&entry.raw).is_derived()
+                    && is_felt(entry)
+                    && other.get(*name).is_none_or(|replaced| yields_to(&replaced.raw, &entry.raw))
+            });
+            self.notes.extend(new.map(|(name, _)| format!("{name} will also apply in {}", side.context)));
+        }
+    }
+
+    fn compare_other_data(&mut self, primary: &Inventory, secondary: &Inventory) {
+        let is_missing = |object: &&AclObject| {
+            !primary.acl_objects.contains(object) && !object.description.contains(&primary.facts.owner)
+        };
+        self.losses.extend(secondary.acl_objects.iter().filter(is_missing).map(|object| object.description.clone()));
+
+        // The controller writes the entries of its resources again.
+        let present = BTreeSet::from_iter(primary.temporary_entries.iter().map(object));
+        let of_users = secondary.temporary_entries.iter().filter(|entry| !secondary.facts.owns(&entry.raw));
+        self.losses.extend(of_users.map(object).filter(|name| !present.contains(name)));
+
         if secondary.default_policy != primary.default_policy {
             self.losses.push(format!("the default intention policy, {}", secondary.default_policy));
         }
@@ -230,27 +311,48 @@ impl Plan {
             self.losses.push("its peerings, until they get new tokens".to_owned());
         }
 
-        for (own, other, side) in [(&ours, &theirs, secondary), (&theirs, &ours, primary)] {
-            let is_felt = |entry: &Entry| is_mesh_wide(entry) || side.facts.namespaces.contains_key(namespace(entry));
-            let new = own.iter().filter(|(name, entry)| {
-                !is_derived(&entry.raw) && is_felt(entry) && other.get(*name).is_none_or(|entry| is_derived(&entry.raw))
-            });
-            self.notes.extend(new.map(|(name, _)| format!("{name} will also apply in {}", side.context)));
-        }
         if !secondary.facts.namespaces.is_empty() {
             self.notes.push(format!(
-                "all proxies in {second} get new certificates at once, so its calls can fail for a moment"
+                "all proxies in {} get new certificates at once, so its calls can fail for a moment",
+                secondary.context
             ));
         }
     }
 }
 
-/// The entries that the primary lacks. The resolvers of Services come last, because nothing depends on them.
-pub(super) fn to_import(mut entries: Vec<Entry>, present: &[Entry]) -> Vec<Entry> {
-    let present = BTreeSet::from_iter(present.iter().map(object));
-    entries.retain(|entry| !present.contains(&object(entry)));
+/// Whether the entry of a resource replaces one that another cluster has derived, as it does between linked clusters.
+pub(super) fn yields_to(replaced: &Value, entry: &Value) -> bool {
+    EntrySource::of(replaced).is_derived() && EntrySource::of(entry) == EntrySource::Resource
+}
+
+/// Those of the entries that an import has `left` which no controller derives again.
+pub(super) fn refused(left: &[String], entries: &[&Entry]) -> Vec<String> {
+    let lasting = entries.iter().filter(|entry| !EntrySource::of(&entry.raw).is_derived());
+    let prefixes = Vec::from_iter(lasting.map(|entry| format!("{}: ", object(entry))));
+    left.iter().filter(|line| prefixes.iter().any(|prefix| line.starts_with(prefix))).cloned().collect()
+}
+
+/// The entries that the primary lacks, or has only derived. The resolvers of Services come last, because nothing depends on them.
+pub(super) fn to_import<'a>(entries: &'a [Entry], present: &[Entry]) -> Vec<&'a Entry> {
+    let mut entries = Vec::from_iter(entries);
+    let present = BTreeMap::from_iter(present.iter().map(|entry| (object(entry), entry)));
+    entries.retain(|entry| present.get(&object(entry)).is_none_or(|other| yields_to(&other.raw, &entry.raw)));
     entries.sort_by_key(|entry| entry.raw.get("Ports").is_some());
     entries
+}
+
+fn only_one_allows(cluster: &str, namespace: &str) -> String {
+    format!(
+        "only {cluster} allows calls to the namespace {namespace} without an intention: run \"weft k8s default-deny {namespace}\" there"
+    )
+}
+
+/// The namespace for which a controller has written intentions that allow calls by default.
+fn opened_namespace(entry: &Entry) -> Option<String> {
+    match EntrySource::of(&entry.raw) {
+        EntrySource::OpenNamespace(namespace) => Some(namespace),
+        EntrySource::User | EntrySource::Resource | EntrySource::ClosedNamespace(_) | EntrySource::Other => None,
+    }
 }
 
 fn namespace(entry: &Entry) -> &str {
@@ -275,7 +377,7 @@ fn settings(entry: &Entry) -> Value {
 mod tests {
     use serde_json::json;
     use weft_k8s::link::Namespace;
-    use weft_model::txn::KUBERNETES_SOURCE;
+    use weft_model::txn::{KUBERNETES_OWNER, KUBERNETES_SOURCE};
 
     use super::*;
 
@@ -289,6 +391,7 @@ mod tests {
             context: name.to_owned(),
             facts: Facts {
                 datacenter: name.to_owned(),
+                owner: format!("k8s_{name}"),
                 release: Some("weft".to_owned()),
                 namespaces,
                 ..Facts::default()
@@ -308,6 +411,82 @@ mod tests {
         assert!(equal.losses.is_empty() && equal.obstacles.is_empty());
         assert_eq!(plan(&defaults("grpc")).losses, ["service-defaults/shop/api, which differs in west"]);
         assert_eq!(plan(&[]).notes[0], "service-defaults/shop/api will also apply in east");
+    }
+
+    #[test]
+    fn a_resource_replaces_a_derived_entry_without_a_loss() {
+        let west = cluster("west", &[("service-defaults", "shop/api", "the protocol of shop/api", "http")]);
+        let east = cluster("east", &[("service-defaults", "shop/api", "ServiceDefaults shop/api", "grpc")]);
+
+        assert_eq!(Plan::new(&west, &east, false).losses, [""; 0]);
+        assert_eq!(to_import(&east.entries, &west.entries).len(), 1);
+        assert!(to_import(&west.entries, &east.entries).is_empty());
+    }
+
+    #[test]
+    fn acl_objects_with_equal_names_grants_and_refused_entries_are_losses() {
+        let with_policy = |name, hash: &str| {
+            let policy = AclObject {
+                description: "the ACL policy ci".to_owned(),
+                hash: hash.to_owned(),
+                ..AclObject::default()
+            };
+            Inventory { acl_objects: [policy].into(), ..cluster(name, &[]) }
+        };
+        let west = with_policy("west", "read");
+        assert_eq!(Plan::new(&west, &with_policy("east", "read"), false).losses, [""; 0]);
+        assert_eq!(Plan::new(&west, &with_policy("east", "write"), false).losses, ["the ACL policy ci"]);
+
+        let grant = Entry::of(json!({"Kind": "grant", "Name": "repair"})).unwrap();
+        let east = Inventory { temporary_entries: vec![grant], ..cluster("east", &[]) };
+        assert_eq!(Plan::new(&west, &east, false).losses, ["grant/repair"]);
+
+        let east = cluster(
+            "east",
+            &[
+                ("service-router", "shop/a", "ServiceRouter shop/a", ""),
+                ("service-router", "shop/ab", "Service shop/ab", ""),
+            ],
+        );
+        let left = ["service-router/shop/a: no", "service-router/shop/ab: no"].map(str::to_owned);
+        assert_eq!(refused(&left, &to_import(&east.entries, &[])), left[..1]);
+    }
+
+    #[test]
+    fn an_interrupted_import_is_no_obstacle() {
+        let mut east = cluster("east", &[("api-gateway", "shop/edge", "Gateway shop/edge", "")]);
+        east.entries[0].raw["Meta"][KUBERNETES_OWNER] = json!(east.facts.owner);
+        let west = Inventory { entries: vec![Entry::of(east.entries[0].raw.clone()).unwrap()], ..cluster("west", &[]) };
+
+        assert_eq!(Plan::new(&west, &east, false).obstacles, [""; 0]);
+    }
+
+    #[test]
+    fn no_open_namespace_opens_the_machines_or_the_third_cluster_of_the_other_side() {
+        let opening = |name, destination| {
+            let mut side = cluster(name, &[("service-intentions", destination, "Namespace billing", "")]);
+            side.facts
+                .namespaces
+                .insert("billing".to_owned(), Namespace { allows_by_default: true, is_mirrored: true });
+            side
+        };
+        let running = |name, service: &str| Inventory { services: [service.to_owned()].into(), ..cluster(name, &[]) };
+        let obstacles =
+            |primary: Inventory, secondary: Inventory| Plan::new(&primary, &secondary, false).obstacles.join("\n");
+
+        for (destination, service) in [("billing/*", "billing/ledger"), ("ledger", "ledger")] {
+            let found = obstacles(running("west", service), opening("east", destination));
+            assert!(found.contains(&format!("call {service} of west, because only east allows")), "{found}");
+
+            let found = obstacles(opening("west", destination), running("east", service));
+            assert!(found.contains(&format!("call {service} of east, because only west allows")), "{found}");
+
+            assert_eq!(obstacles(running("west", "shop/ledger"), opening("east", destination)), "");
+        }
+
+        let with_third =
+            cluster("west", &[("service-defaults", "k8s_north_billing", "the default deny of billing", "")]);
+        assert!(obstacles(with_third, opening("east", "billing/*")).starts_with("only east allows"));
     }
 
     #[test]

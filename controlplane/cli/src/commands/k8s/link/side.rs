@@ -1,5 +1,6 @@
 //! One of the two clusters: its API server, its release of Helm and its servers.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, sleep};
-use weft_api::wire::datacenters::{Other, Overview};
+use weft_api::wire::datacenters::{DatacenterRole, Other, Overview};
 use weft_api::wire::intention::CheckAnswer;
 use weft_api::wire::links::Links;
 use weft_client::env::Env;
@@ -154,20 +155,44 @@ impl Side<'_> {
         let agent: Agent = client.get("/v1/agent/self").read().await.context(context)?;
         let level = agent.stats.consul.feature_level.parse().ok();
         let links: Links = client.get(LINKS).read().await.context(context)?;
-        let mut acl_objects = Vec::new();
+        let mut acl_objects = BTreeSet::new();
+        let mut has_global_token = false;
         if known.facts.has_acls {
             acl_objects = credentials::made_by_users(client, &known.facts.owner).await.context(context)?;
+            has_global_token = credentials::has_global_token(client).await.context(context)?;
         }
 
         Ok(Inventory {
             servers: Servers::AtLevel(level.unwrap_or_default()),
+            services: self.services(&overview).await?,
             overview,
             entries: import::config_entries(client).await?,
+            temporary_entries: import::temporary_entries(client).await?,
+            has_global_token,
             default_policy: join::default_policy(client).await?,
             acl_objects,
             has_peers: links.peers.is_some_and(|peers| !peers.is_empty()),
             ..known
         })
+    }
+
+    /// The services of this datacenter, and those of its secondaries.
+    async fn services(&self, overview: &Overview) -> Result<BTreeSet<String>, Failure> {
+        let mut datacenters = vec![&overview.datacenter];
+        if overview.role.is(DatacenterRole::Primary) {
+            let others =
+                overview.others.iter().filter(|other| other.reachable && other.role.is(DatacenterRole::Secondary));
+            datacenters.extend(others.map(|other| &other.name));
+        }
+
+        let mut services = BTreeSet::new();
+        for datacenter in datacenters {
+            let client = self.client.clone().in_datacenter(datacenter.as_str());
+            let listed =
+                client.get("/v1/catalog/services").param("ns", "*").read::<BTreeMap<String, IgnoredAny>>().await;
+            services.extend(listed.context(format!("Error listing the services of {datacenter}"))?.into_keys());
+        }
+        Ok(services)
     }
 
     /// Waits until the pods have the values of the link, and the gateways an address outside the pod network.

@@ -4,16 +4,18 @@ use weft_k8s::link::Facts;
 use weft_model::discovery_chain::digest;
 use weft_model::secret::Secret;
 
+/// The number of mesh gateways in a cluster that had none.
+const GATEWAY_REPLICAS: u64 = 2;
+
 pub(super) struct Values {
-    adds_gateways: bool,
     node_port: Option<u16>,
     /// The key in the Secret, and the token.
     pub(super) join_token: Option<(String, Secret)>,
 }
 
 impl Values {
-    pub(super) const fn new(facts: &Facts, node_port: Option<u16>) -> Self {
-        Self { adds_gateways: !facts.has_gateways, node_port, join_token: None }
+    pub(super) const fn new(node_port: Option<u16>) -> Self {
+        Self { node_port, join_token: None }
     }
 
     /// Each token has another key, so that Kubernetes restarts the servers with it.
@@ -27,10 +29,9 @@ impl Values {
             yaml += &format!("    joinToken: {{secretName: {}, secretKey: {key}}}\n", facts.secret);
         }
 
-        yaml += "meshGateway:\n  enabled: true\n";
-        if self.adds_gateways {
-            yaml += "  replicas: 2\n";
-        }
+        // These values may replace those of an earlier run, so they repeat the number of gateways.
+        let replicas = facts.gateway_replicas.filter(|replicas| *replicas > 0).unwrap_or(GATEWAY_REPLICAS);
+        yaml += &format!("meshGateway:\n  enabled: true\n  replicas: {replicas}\n");
         if let Some(port) = self.node_port {
             yaml += &format!("  service: {{type: NodePort, nodePort: {port}}}\n");
         }
