@@ -18,11 +18,17 @@ let hasStopped = false;
 export function stopAll() {
   hasStopped = true;
   for (const child of children) kill(child);
-  for (const server of servers.splice(0)) server.close().closeAllConnections();
+  for (const server of servers.splice(0)) stopServer(server);
   rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
 }
 process.on('exit', stopAll);
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
+
+/** The calls are not chained, because `close` returns nothing in Debian 12's Node.js 18. */
+export function stopServer(server) {
+  server.close();
+  server.closeAllConnections();
+}
 
 /** Ends the child's process group, which also has the Envoy of `weft connect envoy`. */
 function kill(child) {

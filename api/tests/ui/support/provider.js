@@ -2,7 +2,9 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
+import { stopServer } from './processes.js';
 
+// Version 9 needs a newer Node.js than Debian 12 has.
 const { default: Provider } = await import(createRequire(import.meta.url).resolve('oidc-provider'));
 
 export const CLIENT = { OIDCClientID: 'weft', OIDCClientSecret: 'a secret: with & signs' };
@@ -41,5 +43,5 @@ export async function startProvider(redirectUris, groups) {
     const consent = { grantId: await grant.save() };
     return provider.interactionFinished(request, response, { login: { accountId }, consent });
   });
-  return { origin, stop: () => server.close().closeAllConnections() };
+  return { origin, stop: () => stopServer(server) };
 }
