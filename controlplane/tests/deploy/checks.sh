@@ -3,7 +3,25 @@
 trap 'echo "failed in line $LINENO of ${BASH_SOURCE[0]##*/}, called from ${BASH_LINENO[*]}: $BASH_COMMAND" >&2' ERR
 
 say() { echo "  $*"; }
-fails() { if "$@"; then echo "expected a failure, but this succeeded: $*" >&2; return 1; fi; }
+# Whether a command fails for the expected reason: fails_with PATTERN COMMAND...
+# Run the same command successfully before the change that should make it fail, or the check may prove nothing.
+fails_with() {
+    local output
+    if output=$("${@:2}" 2>&1); then
+        echo "expected a failure, but this succeeded: ${*:2}" >&2
+        return 1
+    fi
+    grep -qE -- "$1" <<<"$output" || { printf 'expected a failure with /%s/, but got:\n%s\n' "$1" "$output" >&2; return 1; }
+}
+# Whether a command runs and fails. Prefer fails_with, unless the command answers only with its exit code, as grep does.
+fails() {
+    local status=0
+    "$@" || status=$?
+    case $status in
+        0) echo "expected a failure, but this succeeded: $*" >&2; return 1 ;;
+        126 | 127) echo "expected a failure, but this could not be started: $*" >&2; return 1 ;;
+    esac
+}
 # Runs a command until it succeeds, for up to a minute or `patience` seconds.
 until_ok() {
     local end=$((SECONDS + ${patience:-60}))

@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
 # Smoke test of an installed weft: an agent, two sidecars, a call, and intentions that deny and allow the call.
 # usage: smoke-test.sh COMMAND...        COMMAND: runs weft with appended arguments, in a network without other listeners
-set -euo pipefail
+set -Eeuo pipefail
+source "$(dirname "$0")/checks.sh"
+patience=30
 run=("$@")
 weft() { "${run[@]}" "$@"; }
 log=$(mktemp)
@@ -16,12 +18,6 @@ finish() {
 }
 trap finish EXIT
 background() { "${run[@]}" "$@" >>"$log" 2>&1 & processes+=($!); }
-until_ok() {
-    for _ in $(seq 150); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done
-    echo "not within 30 s: $*" >&2
-    return 1
-}
-fails() { ! "$@"; }
 
 background agent --dev
 until_ok weft catalog nodes
@@ -34,6 +30,6 @@ background connect proxy --all
 call() { weft catalog nodes --http-addr 127.0.0.1:5000; }
 until_ok call
 weft intention create --deny web api >/dev/null
-until_ok fails call
+until_ok fails_with 'did not answer' call
 weft intention create --allow --replace web api >/dev/null
 until_ok call
