@@ -21,9 +21,10 @@ jobs:
     # cannot keep their layers on an overlay file system, so the temporary folders are volumes.
     container:
       image: debian:12
-      options: --privileged --init --volume /tmp --volume /var/tmp
+      options: --privileged --init --volume /tmp --volume /var/tmp --volume /cache
     env:
-      WEFT_CACHE: /var/tmp/weft
+      # Not below /var: the simulated machines of the manual's tests have their own, and would not find the binary.
+      WEFT_CACHE: /cache/weft
     steps:
       - name: Install git and make
         run: |

@@ -19,9 +19,9 @@ jobs:
     # The same container as in ci.yml.
     container:
       image: debian:12
-      options: --privileged --init --volume /tmp --volume /var/tmp
+      options: --privileged --init --volume /tmp --volume /var/tmp --volume /cache
     env:
-      WEFT_CACHE: /var/tmp/weft
+      WEFT_CACHE: /cache/weft
     steps:
       - name: Install git and make
         run: |

@@ -23,9 +23,9 @@ jobs:
     # `make release` tests what it builds, so it needs the same container as CI.
     container:
       image: debian:12
-      options: --privileged --init --volume /tmp --volume /var/tmp
+      options: --privileged --init --volume /tmp --volume /var/tmp --volume /cache
     env:
-      WEFT_CACHE: /var/tmp/weft
+      WEFT_CACHE: /cache/weft
     steps:
       - name: Install git and make
         run: |
