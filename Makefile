@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
+.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
 # Lists the targets that have a comment after `##`, under the headings that begin with `##@`.
 help:
@@ -110,6 +110,9 @@ advisories: setup ## check the locked dependencies against the RustSec database 
 
 demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
 	@$(ENV); WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
+
+bare: setup ## run the README's commands and example on a minimal Debian; PARTS='ci release' STEPS=test ONLY=mtls
+	@$(DEPLOY_TESTS)/bare/test.sh $(or $(PARTS),readme)
 
 clients: build ## test unmodified Consul clients through client agents; VIA=server; QUICK=1 skips Nomad and other slow ones
 	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \

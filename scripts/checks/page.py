@@ -30,7 +30,7 @@ def rows(table: Table, name: str) -> list[str]:
     forms: list[Stage] = []
     for tier in table.forms[Tier.CI][name].tiers:
         stage = table.forms[tier][name]
-        same = next((form for form in forms if form.command == stage.command), None)
+        same = next((form for form in forms if (form.command, form.minutes) == (stage.command, stage.minutes)), None)
         if same:
             same.tiers.append(tier)
         else:
