@@ -147,6 +147,13 @@ async fn the_proxies_of_a_machine_find_the_tokens_of_their_namespaces() {
             weft_testkit::until_ok(&line, 5 * weft_testkit::SECOND, async || on(&agent, &line).await).await;
         assert!(bootstrap.contains(&service_token(&agent, service)), "{flags}");
     }
+
+    let mut command = Command::new(binary());
+    command.args(["connect", "proxy", "--all", "--concurrency=1"]);
+    command.env("WEFT_HTTP_ADDR", agent.setup.http_address()).env("XDG_STATE_HOME", dc.cluster.path());
+    let all = Process::start("all", &mut command, dc.cluster.path());
+    let connected = async || all.log().matches("connected to the control plane").count() == 3;
+    until("--all runs the sidecars of all namespaces", 10 * SECOND, connected).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,7 +27,7 @@ pub(super) struct Listing {
 pub(super) async fn list(client: &Client, dir: &StateDir, running: BTreeSet<String>) -> Listing {
     let query = async {
         let client = client.clone().with_service_tokens().await?;
-        registered_sidecars(&client, &running).await.map_err(Failure::new)
+        registered_sidecars(&client, &running).await
     };
     let answer = timeout(LIST_TIMEOUT, query).await.unwrap_or_else(|_| Err(Failure::new("it does not answer")));
     let saved = read_saved(dir);
@@ -56,16 +56,22 @@ fn save(dir: &StateDir, ids: &BTreeSet<String>) -> io::Result<()> {
 }
 
 /// The IDs of the sidecars that are registered with the agent.
-async fn registered_sidecars(client: &Client, running: &BTreeSet<String>) -> Result<BTreeSet<String>, ClientError> {
-    let answer = client.get("/v1/agent/services").param("filter", r#"Kind == "connect-proxy""#).send().await?;
-    let mut ids = sidecar_ids(&answer.read()?);
-    if answer.is_filtered() && ids.is_empty() && client.token().is_none() {
+async fn registered_sidecars(client: &Client, running: &BTreeSet<String>) -> Result<BTreeSet<String>, Failure> {
+    let mut ids = BTreeSet::new();
+    let mut is_filtered = false;
+    for client in client.for_each_namespace()? {
+        let request = client.get("/v1/agent/services").param("filter", r#"Kind == "connect-proxy""#);
+        let answer = request.send().await.map_err(Failure::new)?;
+        ids.extend(sidecar_ids(&answer.read().map_err(Failure::new)?));
+        is_filtered |= answer.is_filtered();
+    }
+    if is_filtered && ids.is_empty() && client.token().is_none() {
         warn_once_of_missing_token();
     }
 
     // The list omits the sidecars that the token may not read, which is no reason to stop their proxies.
     for id in running {
-        if !ids.contains(id) && may_be_registered(client, id).await? {
+        if !ids.contains(id) && may_be_registered(&client.for_namespace_of(id)?, id).await.map_err(Failure::new)? {
             ids.insert(id.clone());
         }
     }
