@@ -7,49 +7,66 @@ use weft_names::gateway_path::RingKey;
 
 use super::Path;
 
-/// The part of a path that best explains its symptom.
+/// A part of a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Culprit {
     Instance,
     NearGateway,
     FarGateway,
-    /// All paths that pass one of the two gateways also pass the other.
-    EitherGateway,
 }
 
-/// Judges one of the `sick` ones among `all` paths.
+impl Culprit {
+    const fn on(self, path: &Path) -> Option<RingKey> {
+        match self {
+            Self::Instance => Some(path.instance),
+            Self::NearGateway => path.near,
+            Self::FarGateway => Some(path.far),
+        }
+    }
+}
+
+/// Judges one of the `sick` ones among `all` paths. Returns several parts if the paths do not tell which of them is sick.
 #[must_use]
-pub fn blame(path: &Path, all: &[Path], sick: &BTreeSet<SocketAddr>) -> Culprit {
+pub fn blame(path: &Path, all: &[Path], sick: &BTreeSet<SocketAddr>) -> Vec<Culprit> {
+    let is_sick = |other: &&Path| sick.contains(&other.address);
+    let shares = |other: &Path, part: Culprit| part.on(other) == part.on(path);
+
     // For a part that most of its paths find sick: by how many percent they are sick more often than the others.
-    let suspicion = |part: fn(&Path) -> Option<RingKey>| {
+    let suspicion = |part: Culprit| {
         let sick_percent = |passes: bool| {
-            let paths = Vec::from_iter(all.iter().filter(|other| (part(other) == part(path)) == passes));
-            (100 * paths.iter().filter(|other| sick.contains(&other.address)).count()).checked_div(paths.len())
+            let paths = Vec::from_iter(all.iter().filter(|other| shares(other, part) == passes));
+            (100 * paths.iter().copied().filter(is_sick).count()).checked_div(paths.len())
         };
         sick_percent(true).filter(|percent| *percent > 50)?.checked_sub(sick_percent(false)?)
     };
 
-    let instance = suspicion(|path| Some(path.instance)).unwrap_or_default();
-    let near = suspicion(|path| path.near).unwrap_or_default();
-    let far = suspicion(|path| Some(path.far)).unwrap_or_default();
-
-    if near.max(far) <= instance.max(50) {
-        Culprit::Instance
-    } else if near == far {
-        Culprit::EitherGateway
-    } else if near > far {
-        Culprit::NearGateway
-    } else {
-        Culprit::FarGateway
+    let gateways = [Culprit::NearGateway, Culprit::FarGateway];
+    let strongest = gateways.map(suspicion).into_iter().max().flatten();
+    if strongest > suspicion(Culprit::Instance).max(Some(50)) {
+        return gateways.into_iter().filter(|gateway| suspicion(*gateway) == strongest).collect();
     }
+
+    // A caller with few calls notices only some paths of a sick gateway.
+    let is_only_instance = all.iter().all(|other| is_sick(&other) == shares(other, Culprit::Instance));
+    let explains_all = |gateway: &Culprit| {
+        all.iter().filter(is_sick).all(|other| shares(other, *gateway))
+            && !all.iter().all(|other| shares(other, *gateway))
+    };
+
+    let mut culprits = vec![Culprit::Instance];
+    if !is_only_instance {
+        culprits.extend(gateways.into_iter().filter(explains_all));
+    }
+    culprits
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Culprit::{FarGateway, Instance, NearGateway};
     use super::*;
 
     /// Each path has the numbers of its instance, its near gateway and its far gateway.
-    fn culprit(paths: &[[u64; 3]], sick: &[usize]) -> Culprit {
+    fn culprit(paths: &[[u64; 3]], sick: &[usize]) -> Vec<Culprit> {
         let path = |(&[instance, near, far], number): (&[u64; 3], u16)| Path {
             address: ([239, 0, 0, 1], number).into(),
             instance: RingKey(instance),
@@ -68,14 +85,24 @@ mod tests {
     #[test]
     fn the_part_that_the_sick_paths_share_is_blamed() {
         let crossed = [[1, 1, 1], [1, 2, 2], [2, 1, 2], [2, 2, 1], [3, 1, 1], [3, 2, 2]];
-        assert_eq!(culprit(&crossed, &[0]), Culprit::Instance);
-        assert_eq!(culprit(&crossed, &[0, 1]), Culprit::Instance);
-        assert_eq!(culprit(&crossed, &[0, 1, 2, 3]), Culprit::Instance);
-        assert_eq!(culprit(&crossed, &[0, 1, 2, 3, 4, 5]), Culprit::Instance);
-        assert_eq!(culprit(&crossed, &[0, 2, 4]), Culprit::NearGateway);
-        assert_eq!(culprit(&crossed, &[0, 3, 4]), Culprit::FarGateway);
+        assert_eq!(culprit(&crossed, &[0, 1]), [Instance]);
+        assert_eq!(culprit(&crossed, &[0, 1, 2, 3]), [Instance]);
+        assert_eq!(culprit(&crossed, &[0, 1, 2, 3, 4, 5]), [Instance]);
+        assert_eq!(culprit(&crossed, &[0, 2, 4]), [NearGateway]);
+        assert_eq!(culprit(&crossed, &[0, 3, 4]), [FarGateway]);
 
-        assert_eq!(culprit(&crossed[..2], &[0]), Culprit::EitherGateway);
-        assert_eq!(culprit(&[[1, 1, 1], [2, 1, 1]], &[0]), Culprit::Instance);
+        assert_eq!(culprit(&crossed[..2], &[0]), [NearGateway, FarGateway]);
+        assert_eq!(culprit(&[[1, 1, 1], [2, 1, 1]], &[0]), [Instance]);
+    }
+
+    #[test]
+    fn an_instance_is_not_blamed_alone_for_what_a_gateway_explains_too() {
+        let one_near = [[1, 1, 1], [1, 1, 2], [2, 1, 1], [2, 1, 2], [3, 1, 1], [3, 1, 2]];
+        assert_eq!(culprit(&one_near, &[0]), [Instance, FarGateway]);
+
+        let single_paths = [[1, 1, 1], [2, 1, 1], [3, 1, 1], [4, 1, 2], [5, 1, 2]];
+        assert_eq!(culprit(&single_paths, &[0]), [Instance]);
+        assert_eq!(culprit(&single_paths, &[0, 1]), [Instance, FarGateway]);
+        assert_eq!(culprit(&single_paths, &[0, 3]), [Instance]);
     }
 }

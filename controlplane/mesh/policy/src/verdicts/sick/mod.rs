@@ -119,9 +119,8 @@ pub enum InstanceRemedy {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Subject {
     AllInstances,
-    Instance(InstanceName),
-    /// One of the two gateways of a path.
-    EitherGateway(Vec<InstanceName>),
+    /// An instance or a gateway, or the parts of a path that the evidence does not tell apart.
+    OneOf(Vec<InstanceName>),
     PeerEndpoint(SocketAddr),
 }
 
@@ -254,15 +253,14 @@ fn row_key(
         return Some((target, Subject::PeerEndpoint(address)));
     }
     let instance = locator.instance_at(&target, address, proxy)?;
-    Some((target, Subject::Instance(instance)))
+    Some((target, Subject::OneOf(vec![instance])))
 }
 
 /// Combines the entries about one subject. The gravest one gives the symptom and the remedy.
 fn row(locator: &Locator<'_>, target: CalledTarget, subject: Subject, entries: &[Entry<'_>]) -> Option<SickRow> {
     let all_instances = subject == Subject::AllInstances;
     let instances = match subject {
-        Subject::Instance(instance) => vec![instance],
-        Subject::EitherGateway(gateways) => gateways,
+        Subject::OneOf(suspects) => suspects,
         Subject::AllInstances if target.peer.is_empty() => locator.all_instances(&target)?,
         Subject::AllInstances | Subject::PeerEndpoint(_) => Vec::new(),
     };

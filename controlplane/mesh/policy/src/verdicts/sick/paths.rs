@@ -38,13 +38,11 @@ pub(super) fn subject(
     let path = paths.iter().find(|path| path.address == address)?;
     let sick = reported.iter().filter(|other| is_listed(other)).filter_map(|other| other.address).collect();
 
-    let name = |among: Vec<Instance>, key| among.iter().find(|instance| ring_key(instance) == key).map(locate::name);
-    let near = || name(mesh_gateways::instances(router.view, None), path.near?);
-    let far = || name(mesh_gateways::instances(router.view, Some(&origin)), path.far);
-    Some(match blame(path, &paths, &sick) {
-        Culprit::Instance => Subject::Instance(name(instances, path.instance)?),
-        Culprit::NearGateway => Subject::Instance(near()?),
-        Culprit::FarGateway => Subject::Instance(far()?),
-        Culprit::EitherGateway => Subject::EitherGateway(vec![near()?, far()?]),
-    })
+    let find = |among: &[Instance], key| among.iter().find(|instance| ring_key(instance) == key).map(locate::name);
+    let name = |culprit| match culprit {
+        Culprit::Instance => find(&instances, path.instance),
+        Culprit::NearGateway => find(&mesh_gateways::instances(router.view, None), path.near?),
+        Culprit::FarGateway => find(&mesh_gateways::instances(router.view, Some(&origin)), path.far),
+    };
+    blame(path, &paths, &sick).into_iter().map(name).collect::<Option<_>>().map(Subject::OneOf)
 }

@@ -14,7 +14,10 @@ pub(super) fn message(row: &SickRow) -> String {
 
 /// The message without the evidence of proxies.
 pub(super) fn summary(row: &SickRow) -> String {
+    // A mesh gateway cannot answer a call, but Envoy reports its timeouts as errors.
+    let is_remote_gateway = !row.is_local() && row.instances.iter().any(|instance| instance.service != row.service);
     let symptom = match &row.symptom {
+        OpenEnum::Known(InstanceSymptom::Failing) if is_remote_gateway => "loses calls",
         OpenEnum::Known(InstanceSymptom::Unreachable) => "is unreachable",
         OpenEnum::Known(InstanceSymptom::Failing) => "answers with errors",
         OpenEnum::Known(InstanceSymptom::Hanging) => "does not answer",
