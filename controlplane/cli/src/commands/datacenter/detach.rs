@@ -10,6 +10,7 @@ use weft_api::wire::datacenters::{DatacenterRole, DetachImpact, DetachProgress, 
 use weft_base::secret_file::{self, Durability};
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
+use weft_client::process::stop_signal;
 use weft_client::{Client, HttpFlags};
 use weft_model::{GoDuration, decode};
 
@@ -79,6 +80,13 @@ impl Detach {
             return Err(Failure::new(format!(
                 "{FAILED}: {} knows no datacenter {}; it may have been detached already",
                 agent.datacenter, self.name
+            )));
+        }
+
+        if agent.primary == self.name && !agent.role.is(DatacenterRole::Independent) {
+            return Err(Failure::new(format!(
+                "{FAILED}: {} is the primary: promote another datacenter first, with `weft datacenter promote`",
+                self.name
             )));
         }
 
@@ -174,8 +182,19 @@ impl Detach {
         Ok(client.with_token("--management-token-file", self.saved_secret()?.as_deref()))
     }
 
-    /// Prints each step of both sides once.
     async fn wait(&self, env: &Env) -> CommandResult {
+        let stopped = stop_signal()?;
+        tokio::select! {
+            outcome = self.follow(env) => outcome,
+            _ = stopped => {
+                output::print("The detachment continues in the background. To wait for it, run the command again.")?;
+                Ok(FOUND_FAULT)
+            }
+        }
+    }
+
+    /// Prints each step of both sides once.
+    async fn follow(&self, env: &Env) -> CommandResult {
         let detached = self.detached_client(env)?;
         let agent = self.http.client(env)?;
         let begun = Instant::now();
@@ -198,7 +217,7 @@ impl Detach {
                 let waiting = Vec::from_iter(waiting.iter().map(|line| printable(line))).join("\n  ");
                 output::print(&format!(
                     "The detachment continues in the background:\n  {waiting}\n\
-                     To go on without a proxy, deregister it, or run `weft connect ca rotate --force` in the datacenter that waits."
+                     To continue without a proxy, deregister it, or run `weft connect ca rotate --force` in the datacenter that waits."
                 ))?;
                 return Ok(FOUND_FAULT);
             }

@@ -103,7 +103,7 @@ pub(super) fn divide(
             plan.notes.push(format!("{name} goes with {datacenter}"));
         } else {
             plan.obstacles.push(format!(
-                "{name} may be in use on both sides: replace it on one, then add --take-token or --leave-token {accessor}"
+                "{name} may be in use on both sides: if it is, replace it on one. Then add --take-token or --leave-token {accessor}"
             ));
         }
     }
