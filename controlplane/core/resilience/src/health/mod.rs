@@ -385,3 +385,25 @@ fn expected_failure_share(other_failures: f64, other_calls: f64) -> f64 {
     let error = (share * (1.0 - share) / calls).sqrt();
     (share + error).clamp(INSTANCE_FAILURE_SHARE, 0.99)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_instance_is_ejected_although_most_of_the_usual_time_is_distance() {
+        let answered_in = |millis| {
+            let time = Duration::from_millis(millis);
+            Tally { begun: 1, good: 1, answered: 1, answer_time: time, quickest: Some(time), ..Tally::default() }
+        };
+        let mut health = ServiceHealth::new(Criteria::All);
+        health.set_instances(&[None; 3]);
+
+        // The round trip takes 90 ms, and the last application's 20 ms become 390 ms.
+        for round in 0..26 {
+            let last = if round < 20 { 110 } else { 480 };
+            health.update(&[110, 110, last].map(answered_in), Duration::from_millis(200) * round);
+        }
+        assert_eq!(Vec::from_iter(health.instances.iter().map(Instance::is_serving)), [true, true, false]);
+    }
+}

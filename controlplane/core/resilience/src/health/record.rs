@@ -37,6 +37,7 @@ pub(super) struct Thresholds {
     failure_score: f64,
     unanswered: u32,
     silence: Duration,
+    slow_from: fn(&UsualTime) -> Duration,
     slow_responses: u32,
     slow_time: Duration,
 }
@@ -46,6 +47,7 @@ pub(super) const OF_INSTANCE: Thresholds = Thresholds {
     failure_score: 8.0,
     unanswered: 2,
     silence: Duration::from_millis(500),
+    slow_from: UsualTime::instance_slow_from,
     slow_responses: 4,
     slow_time: Duration::from_millis(500),
 };
@@ -55,6 +57,7 @@ pub(super) const OF_SERVICE: Thresholds = Thresholds {
     failure_score: 17.0,
     unanswered: 4,
     silence: Duration::from_secs(1),
+    slow_from: UsualTime::slow_from,
     slow_responses: 10,
     slow_time: Duration::from_secs(2),
 };
@@ -135,7 +138,7 @@ impl Record {
         let enough = if self.has(Symptom::Hanging) { 1 } else { norm.thresholds.unanswered };
         self.failures.add(tally, norm.failure_share);
         self.silence.add(tally, enough, now);
-        self.slow.add(tally, norm.usual.slow_from(), now);
+        self.slow.add(tally, (norm.thresholds.slow_from)(norm.usual), now);
 
         let symptom = self.symptom(tally, norm, now);
         if symptom.is_none() && self.has_recovered(tally, norm, now) {
@@ -291,7 +294,7 @@ impl Sickness {
 }
 
 fn is_quick(tally: &Tally, norm: &Norm<'_>) -> bool {
-    tally.quickest.or(tally.mean_time()).is_some_and(|time| time < norm.usual.slow_from())
+    tally.quickest.or(tally.mean_time()).is_some_and(|time| time < (norm.thresholds.slow_from)(norm.usual))
 }
 
 /// The length of an ejection, when the instance has been sick for the time `age`.

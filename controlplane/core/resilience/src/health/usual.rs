@@ -18,6 +18,11 @@ const LONGEST_MEMORY: Duration = Duration::from_secs(60);
 const SLOW_FACTOR: u32 = 4;
 const SLOW_MARGIN: Duration = Duration::from_millis(50);
 
+/// A long mean often includes a distance that does not grow with the slowness of an instance, such as that to another
+/// datacenter. One instance is therefore also slow from this smaller factor with a larger margin.
+const OUTLIER_FACTOR: u32 = 3;
+const OUTLIER_MARGIN: Duration = Duration::from_millis(75);
+
 /// The shortest silence that counts as a hang.
 const HANG_MIN: Duration = Duration::from_millis(500);
 
@@ -58,6 +63,11 @@ impl UsualTime {
 
     pub(super) fn slow_from(&self) -> Duration {
         self.mean().map_or(Duration::MAX, |mean| mean * SLOW_FACTOR + SLOW_MARGIN)
+    }
+
+    /// The same for a single instance, which is also compared with the others before it is ejected.
+    pub(super) fn instance_slow_from(&self) -> Duration {
+        self.mean().map_or(Duration::MAX, |mean| self.slow_from().min(mean * OUTLIER_FACTOR + OUTLIER_MARGIN))
     }
 
     /// From what response time requests seem to queue.
