@@ -58,14 +58,14 @@ ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screens
 manual: build ## build the site of the manual, with search, and print the path of its first page
 	@$(ENV); scripts/manual.sh "$$CARGO_TARGET_DIR/debug/weft" "$$WEFT_CACHE/manual"; echo "built $$WEFT_CACHE/manual/index.html"
 
-install: setup ## build and install the optimized binary, its manual and Envoy into PREFIX (/usr/local); DESTDIR= leaves out Envoy
+install: setup ## build and install the optimized binary, its manual and Envoy into PREFIX (/usr/local); DESTDIR=DIR leaves out Envoy
 	@scripts/build-optimized.sh weft
 	@$(ENV); scripts/install.sh "$$CARGO_TARGET_DIR/release/weft" "$(DESTDIR)$(or $(PREFIX),/usr/local)"
 	@$(if $(DESTDIR),,scripts/install-envoy.sh "$(or $(PREFIX),/usr/local)")
 
 ##@ Whole runs (docs/development/checks.md); .ci/run is what every change must pass
 
-nightly: setup ## run the slow checks that fit into two hours, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
+nightly: setup ## run the slow checks, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
 	@$(ENV); scripts/checks/main.py run nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
 
 soak: setup ## run the longest checks: Kubernetes, virtual machines, an hour of random faults; STAGES='sim fuzz', RESUME=selftest
