@@ -77,6 +77,11 @@ async fn gateways_with_a_connection_limit_serve_callers_with_and_without_paths()
 
         until_ok("the caller without paths is answered", 30 * SECOND, async || upstream.call().await).await;
     }
+
+    // The Envoy gateway is now the first hop of a path.
+    let upstream = [Upstream::new("db", Protocol::Tcp, "dc2", "local").patient()];
+    dc1.start_caller("with-paths", ProxyKind::Own, &upstream).await;
+    upstream[0].until_answered_by("dc2").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

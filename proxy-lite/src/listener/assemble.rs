@@ -72,6 +72,12 @@ impl ActiveListener {
         matches!(&self.service, Service::Tcp(tcp) if tcp.proxy.is_by_server_name)
     }
 
+    /// If this filter chain of a mesh gateway leads to a ring, the cluster for the server names that select no endpoint.
+    pub(crate) fn cluster_without_ring(&self) -> Option<String> {
+        let Service::Tcp(tcp) = &self.service else { return None };
+        weft_names::gateway_path::plain_cluster(&tcp.targets.first()?.cluster.name)
+    }
+
     /// The server name that selects this filter chain of a terminating gateway.
     pub(crate) fn linked_server_name(&self) -> Option<&str> {
         let (_, key) = self.name.rsplit_once('#')?;

@@ -256,7 +256,9 @@ impl<'a> Balanced<'a> {
         // For a TCP cluster, `Fresh` gives a new connection or a tunnel on a shared HTTP/2 connection to a sidecar. An
         // HTTP server needs `Raw`, a connection that no other request shares.
         let want = if self.target.speaks() == Protocol::Tcp { Want::Fresh } else { Want::Raw };
-        let tries_max = tcp.proxy.tries_max.map_or(TRIES_MAX, |tries| tries as usize);
+        // The client of a mesh gateway judges the endpoint that it has selected, and must not get another one.
+        let is_selected = choice.hash.is_some() && !tcp.proxy.hashes_source;
+        let tries_max = if is_selected { 1 } else { tcp.proxy.tries_max.map_or(TRIES_MAX, |tries| tries as usize) };
         let taken = pools.take_within(self.target, want, choice, tries_max).await;
 
         if matches!(taken, Err(PoolError::Failed(..)))

@@ -267,8 +267,10 @@ async fn select_chain(new: &mut NewConnection, current: &ListenerHandle, shared:
                 let cluster = path.map_or(name.as_str(), |path| path.cluster);
                 new.target = Some(Arc::clone(shared.config.borrow().target(cluster)?));
                 new.selector = path.map(|path| path.instance);
-            } else {
-                new.selector = path.map(|path| path.gateway);
+            } else if let Some(path) = path {
+                new.selector = Some(path.gateway);
+            } else if let Some(cluster) = chain.get()?.cluster_without_ring() {
+                new.target = shared.config.borrow().target(&cluster).cloned();
             }
             return Some(chain.clone());
         }

@@ -88,7 +88,7 @@ fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) ->
     let needs_path_filter = chain.is_for_paths() && spec.form != ListenerForm::BuiltInProxy;
     let mut filters = Vec::new();
     if needs_path_filter {
-        filters.push(read_path(chain));
+        filters.push(read_path(chain, spec));
     } else if cluster.is_empty() {
         filters.push(filter("envoy.filters.network.sni_cluster", any(&SniCluster {})));
     }
@@ -108,19 +108,24 @@ fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) ->
     filters
 }
 
-/// Takes the selector, and for an instance also the cluster, from the server name. Envoy discards the empty selector of a
-/// name that is no path.
-fn read_path(chain: &SniChain) -> Filter {
-    let extract =
-        |groups: &str| format!("%CEL(re.extract(connection.requested_server_name, '{PATTERN}', r'{groups}'))%");
-    let is_to_instance = *chain == SniChain::ToInstance;
-    let selector = format!("{HASHED_HOST}{}", extract(if is_to_instance { r"\1" } else { r"\2" }));
-    let cluster = extract(r"\3\4");
+/// Takes the selector and the cluster from the server name. A name that is no path gets the cluster without a ring, and Envoy
+/// discards its empty selector.
+fn read_path(chain: &SniChain, spec: &MeshGatewayListener) -> Filter {
+    let extract = |groups: &str| format!("re.extract(connection.requested_server_name, '{PATTERN}', r'{groups}')");
+    let selector = extract(if *chain == SniChain::ToInstance { r"\1" } else { r"\2" });
 
+    let cluster = match chain {
+        SniChain::ToInstance => Some(extract(r"\3\4")),
+        SniChain::ToGateway(ring) if spec.merges_chains() => {
+            plain_cluster(ring).map(|plain| format!("{selector} == '' ? '{plain}' : '{ring}'"))
+        }
+        SniChain::ToGateway(_) | SniChain::Cluster(_) | SniChain::ByServerName => None,
+    };
+
+    let selector = format!("{HASHED_HOST}%CEL({selector})%");
+    let cluster = cluster.map(|expression| format!("%CEL({expression})%"));
     let mut values = vec![(SELECTOR_STATE, selector.as_str(), SharedWithUpstream::None)];
-    if is_to_instance {
-        values.push((set_filter_state::TCP_CLUSTER, cluster.as_str(), SharedWithUpstream::None));
-    }
+    values.extend(cluster.as_deref().map(|cluster| (set_filter_state::TCP_CLUSTER, cluster, SharedWithUpstream::None)));
     set_filter_state::filter(&values)
 }
 
