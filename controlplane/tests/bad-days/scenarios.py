@@ -174,7 +174,7 @@ FAR = [
         has_peer=False,
         goal=Goal(Failures.NONE, loses_share=True),
     ),
-    gateways("far-killed", "one application behind the gateways is killed", lambda bed: bed.kill(bed.busiest(ALL))),
+    gateways("far-killed", "one application behind the gateways is killed", lambda bed: bed.kill(bed.busiest(ALL)), goal=NAMED),
     gateways(
         "link",
         "the link to dc2 drops for 10 s",
@@ -186,7 +186,7 @@ FAR = [
     *(
         replace(scenario, name=f"far-{scenario.name}", text=f"behind the gateways, {scenario.text}", layout=Layout.GATEWAYS)
         for scenario in BAD
-        if scenario.name in ("errors", "flaky", "frozen", "slow", "deploy", "overload")
+        if scenario.name in ("errors", "flaky", "frozen", "slow", "deploy", "overload", "vanished", "hiccup")
     ),
 ]
 

@@ -7,14 +7,16 @@ use serde_json::json;
 use weft_mesh::call::CallView;
 use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::catalog::Node;
+use weft_model::datacenter::{FederationOp, OtherDatacenter};
 use weft_model::health::{Check, CheckStatus, Definition, NODE_MAINTENANCE, SERF_HEALTH};
 use weft_model::registration::Registration;
+use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{Command, feature};
 use weft_policy::observed::{CalledTarget, SickEndpoint, SymptomReport};
 use weft_policy::verdicts::sick::{self, SickRow};
 use weft_resilience::health::Symptom::{self, Failing, Hanging, Slow};
 use weft_resilience::report::Remedy::{self, Ejected, FailedOver, NoAlternative, Probing};
-use weft_state::{State, StateView};
+use weft_state::{Instance, State, StateView};
 
 use crate::large_mesh::{after, entry, mesh, sidecars};
 
@@ -112,6 +114,33 @@ fn a_failed_check_is_a_note_except_during_maintenance() {
     let of_api = permission::service("api", AccessLevel::Read);
     assert!(excluded(&state, &|need| *need == of_api).is_empty());
     assert!(excluded(&state, &|need| *need != of_api).is_empty());
+}
+
+#[test]
+fn a_failed_check_in_another_datacenter_is_a_note_too() {
+    let source = after(&registered(), [critical("ready", "api-1")]);
+    let copy = |instance: &Instance| Change::Set(Row::Instance(Listing::Connect("api".into()), instance.exported()));
+    let changes = StateView::new(&source).connect_instances(&"api".into()).iter().map(copy).collect();
+
+    let dc2 =
+        OtherDatacenter { name: "dc2".into(), cluster: "dc2".into(), primary: "dc1".into(), ..Default::default() };
+    let feed = Feed::Instances(Origin::Datacenter("dc2".into()));
+    let replication = Replication { feed, after: 0, source_index: Some(1), changes };
+    let commands =
+        [Command::Level(feature::LEVEL), FederationOp::Add(dc2).into(), FederationOp::Replicate(replication).into()];
+    let state = after(&State::default(), commands);
+
+    assert_eq!(excluded(&state, &|_| true), ["api in dc2: api-1 on n1 fails a health check; it gets no calls"]);
+
+    let of_api = permission::service("api", AccessLevel::Read);
+    assert!(excluded(&state, &|need| *need == of_api).is_empty());
+    assert!(excluded(&state, &|need| *need != of_api).is_empty());
+}
+
+#[test]
+fn an_instance_stays_listed_while_it_is_probed() {
+    let probed = SickEndpoint { seconds: 1, ..endpoint(SECOND, Slow, Probing, 0) };
+    assert_eq!(rows(&[report("web-2", probed)], &|_| true).len(), 1);
 }
 
 #[test]

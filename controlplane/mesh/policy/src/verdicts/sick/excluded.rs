@@ -8,17 +8,19 @@ use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
 use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
+use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_state::{Instance, StateView};
 
-use super::{InstanceRemedy, InstanceSymptom, SickRow, locate, text};
+use super::{InstanceName, InstanceRemedy, InstanceSymptom, SickRow, locate, reads_peers, text};
 
 const ROWS_MAX: usize = 50;
 
 /// Keeps one large service from hiding the others.
 const ROWS_PER_SERVICE_MAX: usize = 5;
 
-/// Returns a note for each excluded instance of the selected services, if the reader may read its service and its node.
+/// Returns a note for each excluded instance of the selected services, if the reader may read its service and its node. The
+/// instances and mesh gateways of other clusters come last.
 pub fn excluded(
     view: &StateView<'_>,
     local: &Datacenter,
@@ -43,7 +45,50 @@ pub fn excluded(
     }
 
     let rows = by_service.iter().flat_map(|(service, instances)| rows_of(view, local, service, instances));
-    rows.take(ROWS_MAX).collect()
+    let mut rows = Vec::from_iter(rows.take(ROWS_MAX));
+
+    let mut origins = Vec::from_iter(view.datacenters().keys().cloned().map(Origin::Datacenter));
+    if reads_peers(allows) {
+        origins.extend(view.peers().into_keys().map(Origin::Peer));
+    }
+    for origin in &origins {
+        for listing in view.imported_listings(origin) {
+            let listed = imported_rows(view, origin, &listing).into_iter().filter(|row| {
+                let reads_node = |instance: &InstanceName| allows(&permission::node(&instance.node, AccessLevel::Read));
+                is_selected(&row.service)
+                    && allows(&permission::service(&row.service, AccessLevel::Read))
+                    && row.instances.iter().all(reads_node)
+            });
+            rows.extend(listed.take(ROWS_PER_SERVICE_MAX));
+        }
+    }
+
+    rows.truncate(ROWS_MAX);
+    rows
+}
+
+/// The rows for one list of another cluster. A copy does not say whether its check has failed because of maintenance.
+fn imported_rows(view: &StateView<'_>, origin: &Origin, listing: &Listing) -> Vec<SickRow> {
+    // A peer lists its gateways in place of sidecars, so its applications stand for those.
+    let (datacenter, peer) = match (origin, listing) {
+        (Origin::Datacenter(name), Listing::Connect(_) | Listing::MeshGateways) => (name.clone(), String::new()),
+        (Origin::Peer(name), Listing::Service(_) | Listing::MeshGateways) => (Datacenter::default(), name.clone()),
+        (Origin::Datacenter(_), Listing::Service(_)) | (Origin::Peer(_), Listing::Connect(_)) => return Vec::new(),
+    };
+
+    let (mut critical, healthy): (Vec<_>, Vec<_>) =
+        view.imported(origin, listing).into_iter().partition(|instance| critical_checks(instance).next().is_some());
+    critical
+        .retain(|instance| instance.service.value.kind != ServiceKind::TerminatingGateway && !is_withdrawn(instance));
+
+    let mut rows = Vec::new();
+    for instance in &critical {
+        let name = locate::name(instance);
+        let is_last_resort = healthy.is_empty() && last_resort::applies(view, Some(origin), &name.service, instance);
+        let place = SickRow { datacenter: datacenter.clone(), peer: peer.clone(), ..SickRow::default() };
+        rows.push(row(instance, is_last_resort, place));
+    }
+    rows
 }
 
 /// The registrations that have a critical check, or whose node has one.
@@ -64,15 +109,24 @@ fn with_critical_check(view: &StateView<'_>) -> BTreeSet<(NodeName, ServiceId)> 
 fn should_get_calls(view: &StateView<'_>, instance: &Instance) -> bool {
     let service = &instance.service.value;
     let is_in_mesh = service.kind == ServiceKind::ConnectProxy || service.native;
-    let only_calls = service.meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
-    if !is_in_mesh || only_calls || service.meta.contains_key(TERMINATING) {
+    if !is_in_mesh || is_withdrawn(instance) {
         return false;
     }
 
     // The maintenance of an application reaches its sidecar only as a failed alias check.
     let application = locate::name(instance);
-    let application_checks = view.instance_checks(&application.node, &application.id);
-    !instance.checks.iter().chain(&application_checks).any(|check| is_maintenance(&check.value))
+    !view.instance_checks(&application.node, &application.id).iter().any(|check| is_maintenance(&check.value))
+}
+
+/// Whether an instance's own registration says that it should get no calls.
+fn is_withdrawn(instance: &Instance) -> bool {
+    let meta = &instance.service.value.meta;
+    let only_calls = meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
+    only_calls || meta.contains_key(TERMINATING) || instance.checks.iter().any(|check| is_maintenance(&check.value))
+}
+
+fn critical_checks(instance: &Instance) -> impl Iterator<Item = &Check> {
+    instance.checks.iter().map(|check| &*check.value).filter(|check| check.status == CheckStatus::Critical)
 }
 
 pub(crate) fn is_maintenance(check: &Check) -> bool {
@@ -85,22 +139,25 @@ fn rows_of(view: &StateView<'_>, local: &Datacenter, service: &ServiceName, inst
     let needs_last_resort =
         instances.iter().any(is_eligible) && endpoints::count(view, local, &target).last_resort.is_some();
 
-    let mut rows = Vec::new();
-    for instance in instances {
-        let mut critical = instance.checks.iter().filter(|check| check.value.status == CheckStatus::Critical);
-        let is_silent = critical.any(|check| check.value.id == SERF_HEALTH);
-        let symptom = if is_silent { InstanceSymptom::SilentAgent } else { InstanceSymptom::FailedCheck };
-        let is_last_resort = needs_last_resort && is_eligible(instance);
-        let remedy = if is_last_resort { InstanceRemedy::LastResort } else { InstanceRemedy::Excluded };
+    instances
+        .iter()
+        .map(|instance| row(instance, needs_last_resort && is_eligible(instance), SickRow::default()))
+        .collect()
+}
 
-        let row = SickRow {
-            service: service.clone(),
-            instances: vec![locate::name(instance)],
-            symptom: symptom.into(),
-            remedy: remedy.into(),
-            ..SickRow::default()
-        };
-        rows.push(SickRow { message: text::summary(&row), ..row });
-    }
-    rows
+/// `place` has the datacenter or the peer of the instance.
+fn row(instance: &Instance, is_last_resort: bool, place: SickRow) -> SickRow {
+    let is_silent = is_last_resort || critical_checks(instance).any(|check| check.id == SERF_HEALTH);
+    let symptom = if is_silent { InstanceSymptom::SilentAgent } else { InstanceSymptom::FailedCheck };
+    let remedy = if is_last_resort { InstanceRemedy::LastResort } else { InstanceRemedy::Excluded };
+
+    let name = locate::name(instance);
+    let row = SickRow {
+        service: name.service.clone(),
+        instances: vec![name],
+        symptom: symptom.into(),
+        remedy: remedy.into(),
+        ..place
+    };
+    SickRow { message: text::summary(&row), ..row }
 }

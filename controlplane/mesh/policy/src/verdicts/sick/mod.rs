@@ -171,11 +171,8 @@ pub fn find(
     let seen = groups.into_iter().filter_map(|((target, subject), entries)| row(&locator, target, subject, &entries));
     rows.extend(seen.filter(|row| !is_explained_by(&shedding, row)));
 
-    let reads_all = |resource| allows(&Permission::Prefix(resource, String::new(), AccessLevel::Read));
     for row in &mut rows {
-        // ACL rules cannot name the services and nodes of a peer.
-        row.instances
-            .retain(|_| row.peer.is_empty() || (reads_all(NamedResource::Service) && reads_all(NamedResource::Node)));
+        row.instances.retain(|_| row.peer.is_empty() || reads_peers(allows));
         row.instances.retain(|name| reads(&name.service) && allows(&permission::node(&name.node, AccessLevel::Read)));
         row.message = text::message(row);
         row.instances.truncate(INSTANCES_MAX);
@@ -183,6 +180,12 @@ pub fn find(
     // An instance that is being probed may already have recovered.
     rows.sort_by_key(|row| (!row.fault, row.remedy == OpenEnum::Known(InstanceRemedy::Probing)));
     rows
+}
+
+/// ACL rules cannot name the services and nodes of a peer.
+fn reads_peers(allows: &dyn Fn(&Permission) -> bool) -> bool {
+    let reads_all = |resource| allows(&Permission::Prefix(resource, String::new(), AccessLevel::Read));
+    reads_all(NamedResource::Service) && reads_all(NamedResource::Node)
 }
 
 /// Whether intentions close the caller's TCP connections, which its proxy cannot tell from a failure of the instance.
@@ -217,7 +220,7 @@ fn is_explained_by(shedding: &BTreeSet<InstanceName>, row: &SickRow) -> bool {
 }
 
 fn is_listed(endpoint: &SickEndpoint) -> bool {
-    let has_effect = endpoint.lost > 0 || endpoint.remedy.withholds_calls();
+    let has_effect = endpoint.lost > 0 || endpoint.remedy.withholds_calls() || endpoint.remedy == Remedy::Probing;
     endpoint.quiet < QUIET_LISTED_MAX && (has_effect || endpoint.seconds >= HARMLESS_SECONDS_MIN)
 }
 
