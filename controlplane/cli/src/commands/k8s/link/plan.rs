@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 use weft_api::wire::datacenters::{DatacenterRole, Overview};
 use weft_k8s::link::{EntrySource, Facts};
+use weft_model::Datacenter;
 use weft_model::config_entry::Kind;
 use weft_model::feature::LINKED_CLUSTERS;
 use weft_model::names::namespace::{DEFAULT, split};
@@ -64,6 +65,11 @@ impl Inventory {
         self.overview.others.iter().any(|known| !known.role.is(DatacenterRole::Independent))
     }
 
+    fn silent_secondaries(&self) -> impl Iterator<Item = &Datacenter> {
+        let others = self.overview.others.iter();
+        others.filter(|other| other.role.is(DatacenterRole::Secondary) && !other.reachable).map(|other| &other.name)
+    }
+
     /// Whether each namespace allows calls without an intention. This includes the namespaces of linked clusters.
     fn open_namespaces(&self) -> BTreeMap<String, bool> {
         let mut namespaces = BTreeMap::new();
@@ -93,8 +99,9 @@ impl Plan {
             plan.compare_namespaces(primary, secondary);
         }
         if matches!(secondary.servers, Servers::AtLevel(_)) && !secondary.is_accepted() {
-            plan.check_openings(primary, secondary);
-            plan.check_openings(secondary, primary);
+            let kept = BTreeSet::from_iter(to_import(&secondary.entries, &primary.entries).into_iter().map(object));
+            plan.check_openings(primary, secondary, |entry| !kept.contains(&object(entry)));
+            plan.check_openings(secondary, primary, |entry| kept.contains(&object(entry)));
             plan.compare_entries(primary, secondary);
             plan.compare_other_data(primary, secondary);
         }
@@ -224,15 +231,14 @@ impl Plan {
     }
 
     /// An open namespace of one side also opens the services that the other side runs outside such a namespace, for example on
-    /// machines.
-    fn check_openings(&mut self, opening: &Inventory, other: &Inventory) {
+    /// machines. `stays` says whether an entry of the `opening` side exists after the link.
+    fn check_openings(&mut self, opening: &Inventory, other: &Inventory, stays: impl Fn(&Entry) -> bool) {
         if other.default_policy == "allow" {
             return;
         }
-        let present = BTreeSet::from_iter(other.entries.iter().map(object));
         let compared = other.open_namespaces();
 
-        for entry in opening.entries.iter().filter(|entry| !present.contains(&object(entry))) {
+        for entry in opening.entries.iter().filter(|entry| stays(entry)) {
             let Some(opened) = opened_namespace(entry) else { continue };
             if compared.contains_key(&opened) || opened == opening.facts.namespace {
                 continue;
@@ -247,6 +253,8 @@ impl Plan {
                     other.context,
                     only_one_allows(&opening.context, &opened)
                 ));
+            } else if let Some(datacenter) = other.silent_secondaries().next() {
+                self.obstacles.push(format!("{datacenter} does not answer, so it is not known whether the link would open its services in {opened}"));
             }
         }
     }
@@ -480,6 +488,10 @@ mod tests {
 
             let found = obstacles(opening("west", destination), running("east", service));
             assert!(found.contains(&format!("call {service} of east, because only west allows")), "{found}");
+
+            let by_hand = Entry::of(json!({"Kind": "service-intentions", "Name": destination})).unwrap();
+            let guarded = Inventory { entries: vec![by_hand], ..running("east", service) };
+            assert!(obstacles(opening("west", destination), guarded).contains("would let every service call"));
 
             assert_eq!(obstacles(running("west", "shop/ledger"), opening("east", destination)), "");
         }
