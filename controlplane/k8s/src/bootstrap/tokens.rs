@@ -75,9 +75,10 @@ pub(crate) fn policy(settings: &Settings, role: &str) -> Value {
     json!({"Name": policy_name(settings, role), "Description": description(settings, role), "Rules": rules})
 }
 
-/// The policy that the controller of a linked secondary has in all datacenters.
+/// The policy that the controller of a linked secondary has in all datacenters. It reads their nodes to learn whether a name in a
+/// resource has instances.
 pub(crate) fn policy_for_entries(settings: &Settings) -> Value {
-    let rules = format!("{WRITE_ENTRIES}{}", namespace_rules(CONTROLLER));
+    let rules = format!("{DISCOVER}{WRITE_ENTRIES}{}", namespace_rules(CONTROLLER));
     json!({"Name": policy_name(settings, ENTRIES), "Description": description(settings, "config entries"), "Rules": rules})
 }
 

@@ -4,6 +4,7 @@ mod test_call;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_model::names::namespace::DEFAULT;
@@ -19,8 +20,8 @@ use crate::config::fields::EntryHeader;
 use crate::config::linked::is_resource;
 use crate::http::Error;
 use crate::installation::Installation;
-use crate::kubernetes::resource::{CONFIG_MAP, DEPLOYMENT, NAMESPACE, SECRET, STATEFUL_SET};
-use crate::kubernetes::{Kubernetes, Object};
+use crate::kubernetes::resource::{CONFIG_MAP, DEPLOYMENT, NAMESPACE, SECRET, SERVICE, STATEFUL_SET};
+use crate::kubernetes::{Key, Kubernetes, Object};
 use crate::lenient;
 use crate::names::{CLUSTER_META, GATEWAY_LABEL, SOURCE_META};
 use crate::openings::{CLOSED_SOURCE, allows_by_default};
@@ -132,6 +133,35 @@ impl Facts {
     #[must_use]
     pub fn owns(&self, entry: &Value) -> bool {
         lenient::decode::<EntryHeader>(entry).meta.get(CLUSTER_META) == Some(&self.owner)
+    }
+}
+
+/// What tells a cluster from all others, whichever context leads to it.
+///
+/// # Errors
+/// The API server fails.
+pub async fn cluster_id(kubernetes: &Kubernetes) -> Result<Option<String>, Error> {
+    let system = kubernetes.get(&NAMESPACE, &Key::new("", "kube-system")).await?;
+    Ok(system.map(|namespace| namespace.uid().to_owned()))
+}
+
+/// Lets the API server judge a node port for the mesh gateways. Helm would learn of a refusal only after it has changed their pods.
+///
+/// # Errors
+/// The port is outside the cluster's range, or another Service has it.
+pub async fn check_node_port(kubernetes: &Kubernetes, port: u16) -> Result<(), Error> {
+    let of_gateways = kubernetes.list(&SERVICE, "", "app.kubernetes.io/component=mesh-gateway").await?;
+    let mut ports = of_gateways.iter().filter_map(|service| service.spec["ports"].as_array()).flatten();
+    if ports.any(|used| used["nodePort"] == port) {
+        return Ok(());
+    }
+
+    let spec = json!({"type": "NodePort", "ports": [{"port": 443, "nodePort": port}]});
+    let service = json!({"metadata": {"generateName": "weft-mesh-gateway-"}, "spec": spec});
+    match kubernetes.try_create(&SERVICE, "default", service).await {
+        Err(error) if error.is(StatusCode::UNPROCESSABLE_ENTITY) => Err(error),
+        // A quota or a webhook of that namespace says nothing about the port.
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 

@@ -91,6 +91,25 @@ prints 'ACL not found' with_token west "$(token east bootstrap)" acl token list
 prints 'Permission denied' with_token west "$(token east controller)" acl token list
 until_ok prints 'kubernetes-viewer' weft acl token list --context east
 
+# A link that cannot work changes nothing.
+weft k8s link west east --node-port 30443 --dry-run | grep 'apply the given node port'
+fails_with 'valid ports' weft k8s link west east --node-port 443
+kubectl config set-context twin --cluster west --user west >/dev/null
+fails_with 'lead to the same one' weft k8s link west twin --dry-run
+fails_with 'is named east already' weft k8s link west east --name north
+
+# A resource of east may name a service that runs only on a machine of dc1.
+with_token west "$(token west bootstrap)" services register --name ledger
+warnings_about() {
+    east -n shop apply --dry-run=server -f - 2>&1 >/dev/null <<YAML
+{apiVersion: weft.internal/v1alpha1, kind: ServiceIntentions, metadata: {name: trial},
+  spec: {destination: {name: envoy}, sources: [{name: $1, namespace: default, action: allow}]}}
+YAML
+}
+is_known() { local warnings; warnings=$(warnings_about "$1") && [ -z "$warnings" ]; }
+until_ok prints 'no machine runs as nobody' warnings_about nobody
+until_ok is_known ledger
+
 until_ok prints '^east$' operator call
 until_ok prints '^west$' from east envoy api-dc1
 prints '^other$' from west envoy other-east

@@ -95,13 +95,28 @@ impl Link {
         }
         let first = Cluster::connect(&self.primary, &self.primary_values, self).await?;
         let second = Cluster::connect(&self.secondary, &self.secondary_values, self).await?;
+        if first.is_same(&second).await? {
+            return Err(Failure::new(format!(
+                "expected the contexts of two clusters, but {} and {} lead to the same one",
+                self.primary, self.secondary
+            )));
+        }
         let primary = first.installed(env).await?;
         let secondary = second.find(env).await?;
 
         let theirs = match &secondary {
             Some(secondary) => secondary.inventory().await?,
-            None => self.future_installation(primary.facts())?,
+            None => {
+                second.check_prerequisites().await?;
+                self.future_installation(primary.facts())?
+            }
         };
+        if let Some(name) = self.name.as_ref().filter(|name| name.as_str() != theirs.facts.datacenter) {
+            return Err(Failure::new(format!(
+                "--name: the datacenter of {} is named {} already, and cannot become {name}",
+                self.secondary, theirs.facts.datacenter
+            )));
+        }
         self.announce(&self.plan(&primary, &theirs).await?)?;
         if self.dry_run {
             return output::finish("Dry run: nothing was written.");

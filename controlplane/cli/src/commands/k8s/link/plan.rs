@@ -18,6 +18,8 @@ use crate::commands::datacenter::import::{Entry, is_global, object, writable};
 pub(super) struct Inventory {
     pub(super) context: String,
     pub(super) facts: Facts,
+    /// Whether the user has given a node port or values for it.
+    pub(super) has_new_values: bool,
     pub(super) servers: Servers,
     pub(super) overview: Overview,
     pub(super) entries: Vec<Entry>,
@@ -117,12 +119,23 @@ impl Plan {
     fn add_steps(&mut self, primary: &Inventory, secondary: &Inventory) {
         let [first, second] = [primary, secondary].map(|side| &side.context);
         let name = &secondary.facts.datacenter;
+        let upgrade = |side: &Inventory| {
+            let step = format!("{}: apply the given node port or values, which can replace weft's pods", side.context);
+            (side.facts.is_linked && side.has_new_values, step)
+        };
         let steps = [
+            upgrade(primary),
+            upgrade(secondary),
             (
                 !primary.facts.is_linked,
                 format!("{first}: run mesh gateways, and restart the servers and the controller"),
             ),
-            (secondary.servers == Servers::NotInstalled, format!("{second}: install weft as the datacenter {name}")),
+            (
+                secondary.servers == Servers::NotInstalled,
+                format!(
+                    "{second}: install weft as the datacenter {name}, with the chart's default sizes or --secondary-values"
+                ),
+            ),
             (primary.facts.has_acls, format!("{first}: let the controller of {name} write config entries")),
             (!secondary.facts.is_linked, format!("{second}: run mesh gateways")),
             (!primary.knows(secondary), format!("{second}: restart the servers with a join token")),

@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
 use http::StatusCode;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use weft_api::wire::datacenters::{DatacenterRole, Other, Overview};
 use weft_api::wire::intention::CheckAnswer;
 use weft_api::wire::links::Links;
@@ -17,13 +18,15 @@ use weft_client::failure::{Context, Failure};
 use weft_client::{Client, ClientError, HttpFlags, non_empty};
 use weft_k8s::Kubernetes;
 use weft_k8s::access::Forwarder;
-use weft_k8s::link::{Facts, Member};
+use weft_k8s::check::before_installing;
+use weft_k8s::link::{Facts, Member, check_node_port, cluster_id};
 use weft_model::names::namespace::split;
 
 use super::plan::{Inventory, Servers};
 use super::{LINKS, Link, credentials};
 use crate::commands::datacenter::{OVERVIEW, import, join};
 use crate::commands::k8s::ContextFlag;
+use crate::commands::k8s::check::{has_failed, text};
 use crate::commands::k8s::install::{UPGRADE, run_with_chart};
 use crate::output::printable;
 
@@ -84,13 +87,34 @@ pub(super) async fn until(limit: Duration, check: impl AsyncFn() -> Result<(), F
     }
 }
 
+fn not_ready(workload: &str, context: &str) -> String {
+    format!("the new pods of {workload} are not ready; \"weft k8s check --context {context}\" says why")
+}
+
 impl<'a> Cluster<'a> {
     pub(super) async fn connect(context: &'a str, files: &'a [PathBuf], link: &'a Link) -> Result<Self, Failure> {
         for file in files {
             std::fs::metadata(file).context(format!("Error reading {}", file.display()))?;
         }
         let kubernetes = Kubernetes::connect(Some(context)).await.map_err(Failure::new)?;
+        if let Some(port) = link.node_port {
+            check_node_port(&kubernetes, port).await.context(format!("--node-port: {context} refuses {port}"))?;
+        }
         Ok(Self { context, files, kubernetes, link })
+    }
+
+    pub(super) async fn is_same(&self, other: &Self) -> Result<bool, Failure> {
+        let own = cluster_id(&self.kubernetes).await.context(self.context)?;
+        Ok(own.is_some() && own == cluster_id(&other.kubernetes).await.context(other.context)?)
+    }
+
+    /// Makes the checks with which `weft k8s install` begins.
+    pub(super) async fn check_prerequisites(&self) -> Result<(), Failure> {
+        let lines = before_installing(&self.kubernetes).await;
+        if has_failed(&lines) {
+            return Err(Failure::new(format!("weft cannot be installed in {}:\n{}", self.context, text(&lines))));
+        }
+        Ok(())
     }
 
     /// `None` if weft is not installed.
@@ -141,9 +165,26 @@ impl Side<'_> {
 
     pub(super) async fn inventory(&self) -> Result<Inventory, Failure> {
         let context = self.cluster.context;
+        let mut reading = pin!(self.read_inventory());
+        if let Ok(inventory) = timeout(QUIET, &mut reading).await {
+            return inventory;
+        }
+
+        if let Some(workload) = self.member.unfinished_rollout().await.context(context)? {
+            eprintln!(
+                "Waiting: {context}: {}. To change its values first, use \"weft k8s install --context {context}\".",
+                not_ready(&workload, context)
+            );
+        }
+        reading.await
+    }
+
+    async fn read_inventory(&self) -> Result<Inventory, Failure> {
+        let context = self.cluster.context;
         let client = &self.client;
         let facts = self.facts().clone();
-        let known = Inventory { context: context.to_owned(), facts, ..Inventory::default() };
+        let has_new_values = self.cluster.link.node_port.is_some() || !self.cluster.files.is_empty();
+        let known = Inventory { context: context.to_owned(), facts, has_new_values, ..Inventory::default() };
 
         let overview = match client.get(OVERVIEW).read().await {
             Err(ClientError::Status { status: StatusCode::FORBIDDEN, .. }) if known.facts.is_linked => {
@@ -199,7 +240,7 @@ impl Side<'_> {
     pub(super) async fn await_gateways(&self) -> Result<(), Failure> {
         let check = async || {
             if let Some(workload) = self.member.unfinished_rollout().await.map_err(Failure::new)? {
-                return Err(Failure::new(format!("the new pods of {workload} are not ready")));
+                return Err(Failure::new(not_ready(&workload, self.cluster.context)));
             }
 
             let links: Links = self.client.get(LINKS).read().await.map_err(Failure::new)?;
