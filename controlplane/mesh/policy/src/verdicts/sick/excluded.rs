@@ -48,14 +48,13 @@ pub fn excluded(
     let mut rows = Vec::from_iter(rows.take(ROWS_MAX));
 
     let mut origins = Vec::from_iter(view.datacenters().keys().cloned().map(Origin::Datacenter));
-    if reads_peers(allows) {
-        origins.extend(view.peers().into_keys().map(Origin::Peer));
-    }
+    origins.extend(view.peers().into_keys().map(Origin::Peer));
     for origin in &origins {
         for listing in view.imported_listings(origin) {
             let listed = imported_rows(view, origin, &listing).into_iter().filter(|row| {
                 let reads_node = |instance: &InstanceName| allows(&permission::node(&instance.node, AccessLevel::Read));
                 is_selected(&row.service)
+                    && (row.peer.is_empty() || reads_peers(allows))
                     && allows(&permission::service(&row.service, AccessLevel::Read))
                     && row.instances.iter().all(reads_node)
             });
