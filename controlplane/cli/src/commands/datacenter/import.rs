@@ -75,16 +75,17 @@ impl Import {
         for entry in entries {
             let path = format!("/v1/config/{}/{}", entry.typed.kind, encode_segment(name(entry)));
             let there = primary.get(path).fetch_optional().await.context("Error reading from the primary")?;
+            let there = there.map(Entry::of).transpose().context("Error reading from the primary")?;
             let is_replaced = |there| matches!(extent, Extent::Replacing(replaces) if replaces(there, &entry.raw));
             let reason = match &there {
-                Some(there) if writable(there) == writable(&entry.raw) => continue,
-                Some(there) if !is_replaced(there) => "the primary has another entry with this name",
+                Some(there) if writable(&there.raw) == writable(&entry.raw) => continue,
+                Some(there) if !is_replaced(&there.raw) => "the primary has another entry with this name",
                 None if is_global(entry) && matches!(extent, Extent::Services) => {
                     "it concerns all services of all datacenters, and needs --import-global"
                 }
                 Some(_) | None if entry.raw["PrivateKey"] == "hidden" => "the API does not return its private key",
                 Some(_) | None => {
-                    let index = there.as_ref().and_then(|there| there["ModifyIndex"].as_u64()).unwrap_or_default();
+                    let index = there.as_ref().map_or(0, |there| there.typed.modify_index);
                     let config = ConfigRequest { verb: "cas".to_owned(), index, entry: writable(&entry.raw) };
                     steps.push(Step { object: object(entry), config });
                     continue;
