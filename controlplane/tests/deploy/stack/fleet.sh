@@ -8,8 +8,8 @@ system=fleet packages=cloud-init
 declare -A number=([server]=10)
 mapfile -t fleet < <(seq -f 'vm-%g' "$count")
 for index in "${!fleet[@]}"; do number[${fleet[index]}]=$((100 + index)); done
-# shellcheck source=controlplane/tests/deploy/stack/machines.sh
-source "$(dirname "$0")/machines.sh"
+# shellcheck source=../machines.sh
+source "$(dirname "$0")/../machines.sh"
 
 away=20
 block() { step "$1" machine-groups; }

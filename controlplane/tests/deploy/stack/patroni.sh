@@ -10,8 +10,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 system=patroni
 packages=postgresql,patroni,python3-consul,haproxy,keepalived,firewalld
 declare -A number=([server]=10 [app-1]=13 [db-1]=20 [db-2]=21)
-# shellcheck source=machines.sh
-source "$here/machines.sh"
+# shellcheck source=../machines.sh
+source "$here/../machines.sh"
 
 as_shop() { on app-1 runuser -u shop -- "$@"; }
 sql() { as_shop psql -wqtA 'host=10.80.0.100 port=5000 user=postgres password=secret connect_timeout=20' -c "$1"; }

@@ -4,8 +4,8 @@
 set -Eeuo pipefail
 system=fleet packages=cloud-init
 declare -A number=([server]=10 [app-1]=11)
-# shellcheck source=controlplane/tests/deploy/stack/machines.sh
-source "$(dirname "$0")/machines.sh"
+# shellcheck source=../machines.sh
+source "$(dirname "$0")/../machines.sh"
 
 # unit NAME COMMAND
 unit() {

@@ -8,8 +8,8 @@ system=stack
 packages=systemd-resolved,libnss-resolve,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
 packages+=,rabbitmq-server,opensmtpd
 declare -A number=([server]=10 [db-1]=11 [db-2]=12 [app-1]=13)
-# shellcheck source=machines.sh
-source "$here/machines.sh"
+# shellcheck source=../machines.sh
+source "$here/../machines.sh"
 
 as_shop() { on app-1 runuser -u shop -- "$@"; }
 

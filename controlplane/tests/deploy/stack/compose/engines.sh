@@ -3,8 +3,8 @@
 : "${here:?}" "${number[*]:?}" "${engine[*]:?}"
 system=compose
 packages=iptables,busybox-static,docker.io,docker-compose,podman,netavark,aardvark-dns
-# shellcheck source=../machines.sh
-source "$here/machines.sh"
+# shellcheck source=../../machines.sh
+source "$here/../machines.sh"
 
 declare -A socket=([docker]=docker.sock [podman]=podman/podman.sock)
 export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1

@@ -2,7 +2,7 @@
 # Machines under systemd with weft's package, on the network 10.80.0.0/24. Sourcing this file starts the test again in its own
 # namespaces. The test first sets `packages`, a name for that `system`, and the last `number` of each machine's address.
 : "${system:?}" "${packages:?}" "${number[*]:?}"
-root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../../.." && pwd)
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
 source "$root/scripts/env.sh"
 source "$root/controlplane/tests/deploy/checks.sh"
 debian=$WEFT_CACHE/debian-bookworm-$system.tar
