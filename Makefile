@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
+.PHONY: help setup build build-tests build-demo dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
 # Lists the targets that have a comment after `##`, under the headings that begin with `##@`.
 help:
@@ -23,8 +23,7 @@ help:
 
 ##@ Daily work
 
-demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
-	@$(ENV); $(BUILD) --bin weft --no-default-features
+demo: build-demo ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
 	@$(ENV); PROXY='$(PROXY)'; [ "$$PROXY" != envoy ] || WEFT_ENVOY=$$(scripts/envoy.sh); export PROXY WEFT_ENVOY; WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/demo.sh $(if $(ONCE),--once)
 
 build: setup ## build the weft binary (dev profile) and print its path
@@ -85,6 +84,9 @@ setup: ## install missing build tools: Debian packages, Rust, the prebuilt Rocks
 build-tests: setup ## build the dev binaries and all tests
 	@$(ENV); $(BUILD) --bins --tests
 
+build-demo: setup ## build the dev binary without `weft k8s`, which is enough for the demo
+	@$(ENV); $(BUILD) --bin weft --no-default-features
+
 dist: setup ## build the binary for packages, reproducibly and with debug information, and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
 
@@ -111,7 +113,7 @@ advisories: setup ## check the locked dependencies against the RustSec database 
 demo-federation: build ## run two datacenters, call across them, kill one and fail over; ONCE=1 exits at the end
 	@$(ENV); WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/federation.sh $(if $(ONCE),--once)
 
-bare: setup ## run the README's commands and example on a minimal Debian; PARTS='ci release' STEPS=test ONLY=mtls
+bare: setup ## run the README's commands and example on a minimal Debian; PARTS='debian-13 ci release' STEPS=test ONLY=mtls
 	@$(DEPLOY_TESTS)/bare/test.sh $(or $(PARTS),readme)
 
 clients: build ## test unmodified Consul clients through client agents; VIA=server; QUICK=1 skips Nomad and other slow ones

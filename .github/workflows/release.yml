@@ -19,7 +19,7 @@ jobs:
 
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 240
     # `make release` tests what it builds, so it needs the same container as CI.
     container:
       image: debian:12
@@ -39,6 +39,9 @@ jobs:
       - name: Check that the tag names the version in Cargo.toml
         run: grep --fixed-strings --line-regexp "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: make release
+        env:
+          # A second build must give the same bytes as the binary that is released.
+          FULL: "1"
       - uses: actions/upload-artifact@v5
         with:
           name: release

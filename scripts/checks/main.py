@@ -12,7 +12,9 @@ import gate
 from page import PAGE, updated_page
 from results import Results
 from runner import Runner
-from table import Stage, Table, Tier, UsageError, read_table
+from table import Stage, Table, Tier, UsageError, expected_minutes, read_table
+
+GATE_MINUTES = 240
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -26,7 +28,7 @@ def parse_arguments() -> argparse.Namespace:
 
     commands.add_parser("status", help="print the stages of the gate that have not passed for today's code")
 
-    docs = commands.add_parser("docs", help=f"write the tables of {PAGE}")
+    docs = commands.add_parser("docs", help=f"write the tables of {PAGE}, and fail if the gate is too long")
     docs.add_argument("--check", action="store_true", help="write nothing, and fail if the tables are out of date")
     return parser.parse_args()
 
@@ -80,11 +82,19 @@ def write_docs(table: Table, only_check: bool) -> bool:
     return True
 
 
+def gate_fits(table: Table) -> bool:
+    minutes = expected_minutes(table.stages(Tier.GATE))
+    if minutes > GATE_MINUTES:
+        print(f"the gate takes {minutes} min, but may take {GATE_MINUTES}: merge or shorten stages", file=sys.stderr)
+        return False
+    return True
+
+
 def main() -> bool:
     arguments = parse_arguments()
     table = read_table()
     if arguments.command == "docs":
-        return write_docs(table, arguments.check)
+        return write_docs(table, arguments.check) and gate_fits(table)
     if arguments.command == "status":
         return gate.print_status(table, results_of(Tier.GATE))
 

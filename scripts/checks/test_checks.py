@@ -133,6 +133,15 @@ class Tiers(Case):
         self.checks("docs")
         self.checks("docs --check")
 
+    def test_the_gate_may_take_four_hours(self) -> None:
+        self.write("docs/development/checks.md", BEGIN + END)
+        self.table(stage("a"), stage("b", more="[stage.b.gate]\nminutes = 239"))
+        self.checks("docs")
+
+        self.table(stage("a"), stage("b", more="[stage.b.gate]\nminutes = 240"))
+        self.checks("docs", status=1)
+        self.assertIn("the gate takes 241 min", self.output)
+
 
 class Gate(Case):
     def test_it_continues_after_an_interruption(self) -> None:

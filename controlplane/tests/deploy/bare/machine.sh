@@ -33,10 +33,10 @@ if [ $$ != 1 ]; then
 fi
 root=$work/root
 
-# The caller's variables that the command gets: where the builds are, which tests to run, and how to reach the network.
+# The caller's variables that the command gets: where the builds are, which checks to run, and how to reach the network.
 network=({http,https,no}_proxy {HTTP,HTTPS,NO}_PROXY GOPROXY NODE_EXTRA_CA_CERTS PIP_CERT PIP_INDEX_URL SSL_CERT_FILE)
 environment=(LANG=C.UTF-8)
-for name in HOME CARGO_HOME RUSTUP_HOME WEFT_CACHE CARGO_TARGET_DIR CARGO_INCREMENTAL ONLY TERM "${network[@]}"; do
+for name in HOME CARGO_HOME RUSTUP_HOME WEFT_CACHE CARGO_TARGET_DIR CARGO_INCREMENTAL ARM64 FULL ONLY TERM "${network[@]}"; do
     [ -z "${!name:-}" ] || environment+=("$name=${!name}")
 done
 

@@ -2,8 +2,10 @@
 # Runs what the README and the workflows tell a new machine to run, each part on a bare machine of its own. Needs root.
 # usage: test.sh PART...
 #   readme        the README's commands and its example, as an ordinary user on Debian 12
+#   debian-13     the README's `make demo`, as an ordinary user on Debian 13
 #   ci, release   the commands of that workflow, as root on Debian 12
-# STEPS is a regular expression that selects commands, and ONLY selects the tests of `make test`.
+# STEPS is a regular expression that selects commands, and ONLY selects the tests of `make test`. ARM64 and FULL are those of
+# `make release`.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../../../.."
@@ -36,19 +38,20 @@ run() {
 }
 
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
-[ $# -gt 0 ] || { echo "expected readme, ci or release" >&2; exit 2; }
+[ $# -gt 0 ] || { echo "expected readme, debian-13, ci or release" >&2; exit 2; }
 for part; do
     case $part in
         readme)
             mapfile -t commands < <(readme_commands)
             run bookworm user "${commands[@]}" "$example"
             ;;
+        debian-13) run trixie user "$(readme_commands | grep '^make demo')" ;;
         ci | release)
             scripts/packages.sh python3-yaml
             mapfile -d '' commands < <("$here/workflow_commands.py" ".github/workflows/$part.yml" debian:12)
             run bookworm root "${commands[@]}"
             ;;
-        *) echo "$part: expected readme, ci or release" >&2; exit 2 ;;
+        *) echo "$part: expected readme, debian-13, ci or release" >&2; exit 2 ;;
     esac
     echo "$part: passed on a bare machine"
 done
