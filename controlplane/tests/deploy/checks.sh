@@ -35,3 +35,20 @@ prints() {
     output=$("${@:2}" 2>&1 || true)
     grep -qE -- "$1" <<<"$output" || { printf 'expected /%s/ in:\n%s\n' "$1" "$output" >&2; return 1; }
 }
+# Whether a command succeeds, and no line of its output matches: prints_no PATTERN COMMAND...
+# Show with `prints` that the same command finds the pattern before the change that should remove it.
+prints_no() {
+    local output status=0
+    output=$("${@:2}") || { echo "expected no /$1/, but this failed: ${*:2}" >&2; return 1; }
+    grep -E -- "$1" <<<"$output" >&2 || status=$?
+    # grep exits with 2 if the pattern is invalid.
+    [ $status = 1 ] || { echo "expected no /$1/ from: ${*:2}" >&2; return 1; }
+}
+# Whether a command succeeds, and prints one or more lines that all match as a whole: prints_only PATTERN COMMAND...
+prints_only() {
+    local output others
+    output=$("${@:2}") || { echo "expected only /$1/, but this failed: ${*:2}" >&2; return 1; }
+    prints "$1" cat <<<"$output" || return
+    others=$(grep -vxE -- "$1" <<<"$output" | sort | uniq -c) || true
+    [ -z "$others" ] || { printf 'expected only /%s/, but also got:\n%s\n' "$1" "$others" >&2; return 1; }
+}
