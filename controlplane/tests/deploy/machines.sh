@@ -1,24 +1,21 @@
 # shellcheck shell=bash
 # Machines under systemd with weft's package, on the network 10.80.0.0/24. Sourcing this file starts the test again in its own
-# namespaces. The test first sets `packages`, a name for that `system`, and the last `number` of each machine's address.
-: "${system:?}" "${packages:?}" "${number[*]:?}"
+# namespaces. The test first sets the last `number` of each machine's address, and may set further `packages` and a `suite`.
+: "${number[*]:?}"
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../../.." && pwd)
 source "$root/scripts/env.sh"
 source "$root/controlplane/tests/deploy/checks.sh"
-debian=$WEFT_CACHE/debian-bookworm-$system.tar
+debian=$("$root/controlplane/tests/deploy/debian/system.sh" "${suite:-bookworm}" "${packages:-}")
 if [ -z "${IS_ISOLATED:-}" ]; then
-    "$root/scripts/packages.sh" mmdebstrap systemd-container debhelper dpkg-dev fakeroot
+    "$root/scripts/packages.sh" systemd-container debhelper dpkg-dev fakeroot
     # The package is built later, without a network.
     "$root/scripts/cargo-tool.sh" mdbook >/dev/null
-    if [ ! -s "$debian" ]; then
-        packages+=,systemd,systemd-sysv,dbus,adduser,ca-certificates,procps,iproute2,nftables,curl,python3
-        mmdebstrap --quiet --format=tar --variant=minbase --include="$packages" bookworm "$debian.new" >&2
-        mv "$debian.new" "$debian"
-    fi
     IS_ISOLATED=1 exec unshare --net --mount "$0" "$@"
 fi
 
 work=$(mktemp -d /var/tmp/weft-stack.XXXXXX)
+# Unpacking and deleting the machines' files on a busy disk can take longer than the test.
+mount -t tmpfs -o mode=700 tmpfs "$work"
 declare -A container
 # Further flags of systemd-nspawn.
 boot_flags=()
@@ -39,8 +36,8 @@ finish() {
     touch "$work/booted"
     wait
     for hierarchy in $(cgroups); do find "$hierarchy/weft-stack-$$"-* -depth -type d -delete 2>/dev/null || true; done
-    umount "$work"/*/root 2>/dev/null || true
-    rm -rf "$work"
+    umount --lazy "$work"
+    rmdir "$work"
     exit $status
 }
 trap finish EXIT
@@ -78,6 +75,7 @@ prepare() {
     mkdir -p "$work/base" /run/netns
     mount -t tmpfs tmpfs /run/netns
     tar -xf "$debian" -C "$work/base"
+    # Debug information makes the dev build much larger.
     strip -o "$work/weft" "$1"
     COMPRESSION=none "$root/deploy/debian/build.sh" "$work/weft" "$work/base/srv" >/dev/null
     [ -z "${ENVOY:-}" ] || cp "$ENVOY" "$work/base/usr/bin/envoy"

@@ -2,59 +2,20 @@
 # Tests the package in a container with a minimal Debian and systemd: an agent, two sidecars, a gateway, calls and
 # intentions, then an upgrade and a downgrade during calls, removal and purge.
 # usage: test.sh BINARY [SUITE]        needs root
-set -euo pipefail
-here=$(cd "$(dirname "$0")" && pwd)
-root=$here/../../../..
-binary=$1
+set -Eeuo pipefail
 suite=${2:-bookworm}
-source "$root/scripts/env.sh"
-"$root/scripts/setup.sh" mmdebstrap systemd-container
+declare -A number=([server]=10)
+# shellcheck source=../machines.sh
+source "$(dirname "$0")/../machines.sh"
 
-work=$(mktemp -d /var/tmp/weft-package.XXXXXX)
-machine=
-finish() {
-    status=$?
-    if [ -n "$machine" ]; then
-        [ $status = 0 ] || { tail -n 20 "$work/boot.log"; inside journalctl --no-pager -n 60 || true; } >&2
-        inside systemctl poweroff >/dev/null 2>&1 || true
-        timeout 20 tail --pid="$machine" -f /dev/null || kill -KILL "$machine" || true
-    fi
-    # systemd-nspawn leaves these cgroups behind if this machine does not run systemd.
-    rmdir /sys/fs/cgroup/{,systemd/}{payload,supervisor} 2>/dev/null || true
-    rm -rf "$work"
-    exit $status
-}
-trap finish EXIT
+inside() { on server "$@"; }
 
-inside() { nsenter -t "$(pgrep -P "$machine" | head -n 1)" -m -u -i -n -p -C -r -w -- "$@"; }
-say() { echo "  $*"; }
-fails() { if "$@"; then echo "expected a failure, but this succeeded: $*" >&2; return 1; fi; }
-# Runs a command until it succeeds, for up to 30 seconds.
-until_ok() {
-    for _ in $(seq 150); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done
-    echo "not within 30 s: $*" >&2
-    "$@"
-}
-
-debian=$WEFT_CACHE/debian-$suite.tar
-if [ ! -s "$debian" ]; then
-    packages=systemd,systemd-sysv,dbus,adduser,ca-certificates,procps,iproute2,curl,busybox
-    mmdebstrap --quiet --format=tar --variant=minbase --include=$packages "$suite" "$debian.new" >&2
-    mv "$debian.new" "$debian"
-fi
-mkdir "$work/root"
-tar -xf "$debian" -C "$work/root"
-# Debug information makes the dev build 10 times larger.
-strip -o "$work/weft" "$binary"
-binary=$work/weft
-version=$("$binary" version | sed -n 's/^weft v//p')
-COMPRESSION=none "$root/deploy/debian/build.sh" "$binary" "$work/root/srv" >/dev/null
-COMPRESSION=none "$root/deploy/debian/build.sh" "$binary" "$work/root/srv" "$version+next" >/dev/null
-
-systemd-nspawn -q --register=no --keep-unit --private-network -D "$work/root" --boot </dev/null >"$work/boot.log" 2>&1 &
-machine=$!
-if ! until_ok grep -q "Multi-User System" "$work/boot.log"; then
-    tail -n 20 "$work/boot.log" >&2
+prepare "$1"
+version=$("$work/weft" version | sed -n 's/^weft v//p')
+COMPRESSION=none "$root/deploy/debian/build.sh" "$work/weft" "$work/base/srv" "$version+next" >/dev/null
+new_disk server
+if ! boot server; then
+    tail -n 20 "$work/server/boot.log" >&2
     echo "NOT RUN: systemd-nspawn cannot boot a container on this machine: the package was built, but not tested"
     [ -z "${WEFT_NO_SKIP:-}" ]
     exit
@@ -98,10 +59,10 @@ service { name = "web" port = 9000 connect { sidecar_service { proxy { upstreams
 HCL
 inside weft services register /srv/services.hcl >/dev/null
 inside systemctl enable --quiet --now weft-proxies
-call() { inside curl -sSf -m 10 127.0.0.1:5000; }
+call() { inside curl -sSf -m 10 127.0.0.1:5000 "$@"; }
 until_ok call
 inside weft intention create --deny web api >/dev/null
-until_ok fails call
+until_ok fails_with 'reset by peer' call --verbose
 inside weft intention create --allow --replace web api >/dev/null
 until_ok call
 say "weft-proxies runs both sidecars; intentions deny and allow the call"
@@ -118,7 +79,8 @@ until [ -e /srv/enough ]; do
     sleep 0.01
 done >/srv/answers
 SH
-calls_made() { [ "$(grep -c '' "$work/root/srv/answers")" -ge "$1" ]; }
+answers=$work/server/root/srv/answers
+calls_made() { [ "$(grep -c '' "$answers")" -ge "$1" ]; }
 during_calls() {
     inside rm -f /srv/enough
     inside sh /srv/calls &
@@ -127,19 +89,20 @@ during_calls() {
     until_ok calls_made 50
     inside touch /srv/enough
     wait $calls
-    if grep -vx hello "$work/root/srv/answers" | sort | uniq -c | grep . >&2; then return 1; fi
-    say "$(grep -c '' "$work/root/srv/answers") calls meanwhile, none failed"
+    prints_only hello cat "$answers"
+    say "$(grep -c '' "$answers") calls meanwhile, none failed"
 }
 pid() { inside systemctl show -P MainPID "$1"; }
+processes() { inside ps -e -o pid=,comm=; }
 install_version() {
-    local agent sidecar gateway
+    local agent sidecar gateway proxy
     gateway=$(inside pgrep -P "$(pid weft-gateway@ingress)")
     agent=$(pid weft) sidecar=$(inside pgrep -o -f 'connect proxy.*--proxy-id=web')
+    for proxy in "$sidecar" "$gateway"; do prints "^ *$proxy " processes; done
     inside dpkg --force-confold -i "$1" >/dev/null 2>"$work/dpkg.log"
     [ "$(pid weft)" != "$agent" ]
     is weft ActiveState active
-    until_ok fails inside test -e "/proc/$sidecar"
-    until_ok fails inside test -e "/proc/$gateway"
+    until_ok prints_no "^ *($sidecar|$gateway) " processes
     is weft-proxies ActiveState active
     [ "$(inside weft kv get kept)" = before ]
 }
@@ -152,15 +115,21 @@ inside grep -q '# mine' /etc/weft.d/weft.hcl
 say "downgrade"
 during_calls install_version "$old"
 
+inside cp /etc/weft.d/server.hcl /srv
 inside tee /etc/weft.d/server.hcl >/dev/null <<<'server = 7'
-fails inside systemctl restart weft 2>/dev/null
-say "the agent does not start with an invalid configuration, and logs the reason:"
-inside journalctl --no-pager -o cat -n 40 -u weft | grep -m 1 "server.hcl"
+fails_with 'control process exited with error code' inside systemctl restart weft
+until_ok prints 'server.hcl: line 1.*expected true or false' inside journalctl --no-pager -u weft
+inside cp /srv/server.hcl /etc/weft.d
+inside systemctl reset-failed weft
+inside systemctl restart weft
+say "the agent does not start with an invalid configuration, and logs the reason"
 
+is weft ActiveState active
+prints ' weft$' processes
 inside dpkg -r weft >/dev/null 2>&1
-fails inside pgrep -x weft >/dev/null
-inside test -d /var/lib/weft
+prints_no ' weft$' processes
+prints '^weft$' inside ls /var/lib
 inside dpkg -P weft >/dev/null 2>&1
-fails inside test -e /var/lib/weft
+prints_no '^weft$' inside ls /var/lib
 inside test -e /etc/weft.d/server.hcl
 say "removal stops the agent and keeps its data; purge deletes all files except the administrator's own"

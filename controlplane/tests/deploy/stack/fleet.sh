@@ -4,7 +4,7 @@
 # usage: fleet.sh BINARY        needs root. MACHINES: their number, from 6 to 50
 set -Eeuo pipefail
 count=${MACHINES:-50}
-system=fleet packages=cloud-init
+packages=nftables,python3,cloud-init
 declare -A number=([server]=10)
 mapfile -t fleet < <(seq -f 'vm-%g' "$count")
 for index in "${!fleet[@]}"; do number[${fleet[index]}]=$((100 + index)); done

@@ -7,8 +7,7 @@
 # usage: patroni.sh BINARY        needs root. ENVOY=FILE runs the sidecars of db-2 with this Envoy
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-system=patroni
-packages=postgresql,patroni,python3-consul,haproxy,keepalived,firewalld
+packages=nftables,python3,postgresql,patroni,python3-consul,haproxy,keepalived,firewalld
 declare -A number=([server]=10 [app-1]=13 [db-1]=20 [db-2]=21)
 # shellcheck source=../machines.sh
 source "$here/../machines.sh"

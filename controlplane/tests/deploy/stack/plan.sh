@@ -2,7 +2,7 @@
 # Moves a machine into the mesh with only the commands that `weft transparent plan` prints. Its owners are units of one user.
 # usage: plan.sh BINARY        needs root
 set -Eeuo pipefail
-system=fleet packages=cloud-init
+packages=nftables,python3,cloud-init
 declare -A number=([server]=10 [app-1]=11)
 # shellcheck source=../machines.sh
 source "$(dirname "$0")/../machines.sh"

@@ -4,8 +4,7 @@
 # usage: test.sh BINARY        needs root. ENVOY=FILE runs the sidecars of db-2 with this Envoy
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-system=stack
-packages=systemd-resolved,libnss-resolve,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
+packages=nftables,python3,systemd-resolved,libnss-resolve,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
 packages+=,rabbitmq-server,opensmtpd
 declare -A number=([server]=10 [db-1]=11 [db-2]=12 [app-1]=13)
 # shellcheck source=../machines.sh

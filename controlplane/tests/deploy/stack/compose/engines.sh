@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Machines that run the project `shop`. The test first sets its directory `here`, and each machine's `number` and `engine`.
 : "${here:?}" "${number[*]:?}" "${engine[*]:?}"
-system=compose
-packages=iptables,busybox-static,docker.io,docker-compose,podman,netavark,aardvark-dns
+packages=nftables,python3,iptables,busybox-static,docker.io,docker-compose
+[[ ${engine[*]} != *podman* ]] || packages+=,podman,netavark,aardvark-dns
 # shellcheck source=../../machines.sh
 source "$here/../machines.sh"
 
@@ -11,10 +11,12 @@ export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=
 page() { step "$1" compose; }
 docker() { on "$1" env "DOCKER_HOST=unix:///run/${socket[${engine[$1]}]}" docker "${@:2}"; }
 compose() { on "$1" env -C /srv/shop "DOCKER_HOST=unix:///run/${socket[${engine[$1]}]}" docker-compose "${@:2}" 2>"$work/compose.log" || ! cat "$work/compose.log"; }
-logs() { cat "$work"/*/root/srv/log/"$1" 2>/dev/null || true; }
+logs() { cat "$work"/*/root/srv/log/"$1"; }
 mark() { for folder in "$work"/*/root/srv/log; do touch "$folder/$1"; done; }
 # call HOST SERVICE ADDRESS
 call() { docker "$1" exec "shop_$2_1" app call "$3"; }
+# Whether a sidecar closes the connection of a container's call: is_denied COMMAND...
+is_denied() { fails_with '^wget: (error getting response|.*reset by peer)' "$@"; }
 # Runs a program of the image outside any container: in_image HOST ARGUMENT...
 in_image() { on "$1" systemd-run --quiet -p RootDirectory=/srv/image -p BindPaths=/srv/log:/log -p MountAPIVFS=yes -E PATH=/bin /bin/app "${@:2}"; }
 
@@ -22,7 +24,7 @@ in_image() { on "$1" systemd-run --quiet -p RootDirectory=/srv/image -p BindPath
 prepare_engines() {
     prepare "$1"
     local image=$work/base/srv/image
-    mkdir -p "$image"/{bin,www/cgi-bin,log} "$work/base/srv/shop"
+    mkdir -p "$image"/{bin,www/cgi-bin,log} "$work/base"/{srv/shop,etc/containers}
     install -d -m 777 "$work/base/srv/log"
     install -m 666 /dev/null "$work/base/srv/log/attempts"
     cp "$work/base/bin/busybox" "$image/bin"
