@@ -131,9 +131,9 @@ stack: build ## move PostgreSQL, MariaDB, Redis, NATS, RabbitMQ, a mail server a
 	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
 	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/patroni.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
 
-compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out through restarts
-	@$(ENV); ENVOY=$$(scripts/envoy.sh) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
-	@$(ENV); $(DEPLOY_TESTS)/stack/compose-servers.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+compose: build ## move a Compose stack into the mesh with Docker and Podman, and keep strangers out; QUICK=1: only Docker
+	@$(ENV); $(if $(QUICK),QUICK=1,ENVOY=$$(scripts/envoy.sh)) $(DEPLOY_TESTS)/stack/compose.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}"
+	@$(ENV); $(if $(QUICK),,$(DEPLOY_TESTS)/stack/compose-servers.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}")
 
 fleet: build ## boot 50 machines from one cloud-init file, and move one into the mesh by its plan; MACHINES=6 is quicker
 	@$(ENV); for test in plan fleet; do $(DEPLOY_TESTS)/stack/$$test.sh "$${WEFT_BIN:-$$CARGO_TARGET_DIR/debug/weft}" || exit; done

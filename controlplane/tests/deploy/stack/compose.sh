@@ -2,24 +2,82 @@
 # Moves a Compose stack into the mesh by the page "Docker Compose", under load: on app-1 with Docker, on app-2 with Podman.
 # Then it disturbs the strict stack in every way, while strangers try to get in and a container tries to get out.
 # usage: compose.sh BINARY        needs root. ENVOY=FILE runs the sidecars of app-2 with this Envoy,
+#                                 QUICK=1 leaves out app-2 and all disturbances except a restart,
 #                                 and ONLY_START_TIMES=1 ends the test after its measurements
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 declare -A number=([server]=10 [app-1]=11 [app-2]=12)
-declare -A engine=([app-1]=docker [app-2]=podman)
+# Each machine's worker calls the published port of its peer.
+if [ -n "${QUICK:-}" ]; then
+    hosts=(app-1)
+    declare -A engine=([app-1]=docker) peer=([app-1]=app-1)
+else
+    hosts=(app-1 app-2)
+    declare -A engine=([app-1]=docker [app-2]=podman) peer=([app-1]=app-2 [app-2]=app-1)
+fi
 source "$here/compose/engines.sh"
 
-stranger() { on server curl -sf -m "${2:-5}" "http://$1/cgi-bin/app"; }
+log() { cat "$work/$1/root/srv/log/$2"; }
+has_lines() { [ "$(log "$1" "$2" | grep -c -- "$3")" -ge "$4" ]; }
+# Waits for three more matching lines in a log: keeps_logging HOST LOG PATTERN
+keeps_logging() {
+    until_ok has_lines "$@" 1
+    until_ok has_lines "$@" $(($(log "$1" "$2" | grep -c -- "$3") + 3))
+}
+
+stranger() { on server curl -sSf -m "${2:-5}" "http://$1/cgi-bin/app"; }
+# What `stranger` prints if a sidecar requires TLS. curl takes the built-in proxy's alert for HTTP/0.9, and Envoy sends none.
+closed='Received HTTP/0.9|Empty reply|reset by peer'
+# A neighbour is a container on the project's network that does not belong to the project.
+start_neighbour() {
+    docker "$1" run -d --name neighbour --restart always --stop-signal KILL --network shop_default -v /srv/log:/log shop \
+        app intrude api:8000 web:80 >/dev/null
+}
+neighbour() { docker "$1" exec neighbour app call "$2"; }
 
 works() {
-    prints '^api 172.18.0.[2-9]|^api 172.18.0.[0-9]{2}' call app-1 worker api:8000 && prints '^api 172' call app-2 worker api:8000 &&
-        prints '^web 10.80.0.11' call app-1 worker 10.80.0.12:8080 && prints '^web 10.80.0.12' call app-2 worker 10.80.0.11:8080
+    local host caller
+    for host in "${hosts[@]}"; do
+        caller=10.80.0.${number[$host]}
+        # Docker translates the address of a container that calls its own machine.
+        [ "${peer[$host]}" != "$host" ] || caller=172.18.0.
+        prints '^api 172.18.0.([2-9]|[0-9]{2})' call "$host" worker api:8000 || return
+        prints '^db 172' call "$host" worker db:5000 || return
+        prints "^web $caller" call "$host" worker "10.80.0.${number[${peer[$host]}]}:8080" || return
+    done
 }
+# Waits until the servers have recorded each kind of intruder of one machine: intruders_get_through HOST
+intruders_get_through() {
+    local call
+    for call in {api,db,web}' 172' 'db 10.80.0.10'; do until_ok prints " $call" log "$1" intruders; done
+    for call in outside datagram; do until_ok prints " $call 10.80.0.${number[$1]}" log server intruders; done
+}
+refuses_intruders() {
+    local host
+    for host in "${hosts[@]}"; do
+        until_ok fails_with "$closed" stranger "$host:6000"
+        until_ok is_denied neighbour "$host" api:8000
+        until_ok is_denied call "$host" intruder db:5000
+    done
+}
+# Checks that the allowed calls work, that all intruders are still trying, and that none has got through: holds TEXT
 holds() {
+    local host
     until_ok works
-    logs intruders | fails grep .
+    keeps_logging server attempts :6000
+    for host in "${hosts[@]}"; do
+        keeps_logging "$host" attempts db:5000
+        keeps_logging "$host" attempts api:8000
+    done
+    prints_no . logs intruders
     say "$1"
 }
+has_healthy() {
+    local token
+    token=$(<"$work/server/root/etc/weft.d/management.token")
+    [ "$(on server curl -sf -H "X-Consul-Token: $token" 'localhost:8500/v1/health/connect/api?passing' | grep -o '"Checks"' | wc -l)" = "$1" ]
+}
+
 # The median of the milliseconds from the start of a container until a command succeeds: start_time HOST SERVICE COMMAND...
 start_time() {
     local began
@@ -34,154 +92,241 @@ start_time() {
     done | sort -n | sed -n 2p
 }
 start_times() {
-    for host in app-1 app-2; do
+    for host in "${hosts[@]}"; do
         first=$work/$host/root/srv/log/first
-        say "$1, ${engine[$host]}: a container answers after $(start_time $host web stranger $host:8080 0.1) ms," \
-            "and has the answer to its first call after $(start_time $host worker test -s "$first") ms"
+        say "$1, ${engine[$host]}: a container answers after $(start_time "$host" web stranger "$host:8080" 0.1) ms," \
+            "and has the answer to its first call after $(start_time "$host" worker test -s "$first") ms"
         prints '^db ' cat "$first"
     done
 }
 
-prepare_engines "$1"
-create server
-create_with_project app-1 app-2
-create_with_project app-2 app-1
-in_image server serve outside 7000
-holds "the stack runs without the mesh"
-prints '^outside' call app-1 intruder 10.80.0.10:7000
-start_times "without the mesh"
-# Calls that the restarts have interrupted end within this time.
-sleep 10
+start_stack() {
+    create server
+    for host in "${hosts[@]}"; do create_with_project "$host" "${peer[$host]}"; done
+    in_image server serve outside 7000
+    on server systemd-run --quiet python3 /srv/datagrams.py
+    until_ok works
 
-rm "$work"/app-?/root/srv/log/calls
-until [ -e "$work/server/root/srv/log/joined" ] || [ -e "$work/booted" ]; do
-    for host in app-1 app-2; do stranger $host:8080 10 || echo "failed: $host"; done
-    sleep 0.05
-done >"$work/server/root/srv/log/calls" &
-on server sh -ec "$(page server)" >/dev/null
-until_ok admin "$(page permissive)"
-for host in app-1 app-2; do
-    admin "$(page token | sed "s/app-1/$host/; s/ |.*/,intruder/")" >"$work/$host/root/etc/weft.d/join.token"
-    flags=
-    [ $host = app-1 ] || flags=${ENVOY:+--envoy}
-    on $host sh -ec "$(page enable) $flags" | sed 's/^/    /'
-done
-for callee in api db web; do until_ok prints "worker +$callee" admin "$(page look)"; done
-mark joined
-wait $!
-fails stranger app-1:15180
-admin "$(page public | sed 's,0.0.0.0/0,192.0.2.0/24,'; page strict)" >/dev/null
-sleep 3
-mark moved
-if logs calls | grep -vE '^(api|db|web) [0-9.]+$' | sort | uniq -c | grep . >&2; then exit 1; fi
-say "none of $(logs calls | wc -l) connections during the move has failed"
+    local published=()
+    for host in "${hosts[@]}"; do
+        published+=("10.80.0.${number[$host]}:6000")
+        start_neighbour "$host"
+    done
+    in_image server intrude "${published[@]}"
+    mark intrude
+    for host in "${hosts[@]}"; do
+        intruders_get_through "$host"
+        prints '^db ' stranger "$host:6000"
+        prints '^api ' neighbour "$host" api:8000
+        prints '^db ' call "$host" intruder db:5000
+        docker "$host" rm -f neighbour >/dev/null
+    done
+    rm "$work"/*/root/srv/log/intrude
+    say "the stack runs without the mesh, and all intruders get through"
+}
 
-fails stranger app-1:8080
-admin 'weft intention create --network --port 80 10.80.0.10 web' >/dev/null
-until_ok prints '^web 10.80.0.10' stranger app-1:8080
-start_times "in the mesh"
-[ -z "${ONLY_START_TIMES:-}" ] || exit 0
+measure_without_the_mesh() {
+    start_times "without the mesh"
+    # Calls that the restarts have interrupted end within this time.
+    sleep 10
+}
+
+move_into_the_mesh() {
+    rm "$work"/app-?/root/srv/log/calls
+    until [ -e "$work/server/root/srv/log/joined" ] || [ -e "$work/booted" ]; do
+        for host in "${hosts[@]}"; do stranger "$host:8080" 10 || echo "failed: $host"; done
+        sleep 0.05
+    done >"$work/server/root/srv/log/calls" &
+    local load=$!
+
+    on server sh -ec "$(page server)" >/dev/null
+    until_ok admin "$(page permissive)"
+    for host in "${hosts[@]}"; do
+        admin "$(page token | sed "s/app-1/$host/; s/ |.*/,intruder/")" >"$work/$host/root/etc/weft.d/join.token"
+        flags=
+        [ "$host" = app-1 ] || flags=${ENVOY:+--envoy}
+        on "$host" sh -ec "$(page enable) $flags" | sed 's/^/    /'
+    done
+    for callee in api db web; do until_ok prints "worker +$callee" admin "$(page look)"; done
+    mark joined
+    wait $load
+
+    # The published port leads to this port of the sidecar, which the machine itself does not offer.
+    prints '^web 10.80.0.10' stranger app-1:8080
+    prints ':15180 ' docker app-1 exec shop_web_1 netstat -ltn
+    fails_with "Couldn't connect" stranger app-1:15180
+
+    admin "$(page public | sed 's,0.0.0.0/0,192.0.2.0/24,'; page strict)" >/dev/null
+    for host in "${hosts[@]}"; do
+        until_ok fails_with "$closed" stranger "$host:8080"
+        keeps_logging "$host" calls ^web
+    done
+    mark moved
+    prints_only '(api|db|web) [0-9.]+' logs calls
+    say "none of $(logs calls | wc -l) connections during the move has failed"
+
+    admin 'weft intention create --network --port 80 10.80.0.10 web' >/dev/null
+    until_ok prints '^web 10.80.0.10' stranger app-1:8080
+}
+
+measure_in_the_mesh() {
+    start_times "in the mesh"
+    [ -z "${ONLY_START_TIMES:-}" ] || exit 0
+}
 
 # The saved configuration of worker has db at the address that another container takes now.
-docker app-1 stop shop_worker_1 shop_db_1 >/dev/null
-for name in filler-1 filler-2; do docker app-1 run -d --name $name --network shop_default shop sleep 1d >/dev/null; done
-rm "$work/app-1/root/srv/log/first"
-docker app-1 start shop_db_1 shop_worker_1 >/dev/null
-until_ok test -s "$work/app-1/root/srv/log/first"
-prints '^db ' cat "$work/app-1/root/srv/log/first"
-docker app-1 rm -f filler-1 filler-2 >/dev/null
-say "the first call of a container reaches a neighbour that has just started at another address"
-
-admin "echo 'Kind = \"mesh\" Outside = \"deny\"' | weft config write -" >/dev/null
-for host in app-1 app-2; do
-    until_ok fails call $host intruder 10.80.0.10:7000
-    docker $host run -d --name neighbour --restart always --stop-signal KILL --network shop_default -v /srv/log:/log shop \
-        app intrude api:8000 web:80 >/dev/null
-    prints '^outside' docker $host exec neighbour app call 10.80.0.10:7000
-done
-on server systemd-run --quiet python3 /srv/datagrams.py
-in_image server intrude 10.80.0.11:6000 10.80.0.12:6000
-mark strict
-until_ok prints 'intruder +db' admin 'weft edges --refused'
-until_ok admin "$(page verify)"
-holds "strangers, neighbours and a denied service are refused, and weft verify agrees"
-
-for action in restart 'up -d --force-recreate' 'up -d --scale api=3'; do
-    read -ra words <<<"$action"
-    for host in app-1 app-2; do compose $host "${words[@]}"; done
-    holds "closed during $action"
-done
-has_healthy() {
-    local token
-    token=$(<"$work/server/root/etc/weft.d/management.token")
-    [ "$(on server curl -sf -H "X-Consul-Token: $token" 'localhost:8500/v1/health/connect/api?passing' | grep -o '"Checks"' | wc -l)" = "$1" ]
+change_an_address() {
+    docker app-1 stop shop_worker_1 shop_db_1 >/dev/null
+    for name in filler-1 filler-2; do docker app-1 run -d --name $name --network shop_default shop sleep 1d >/dev/null; done
+    rm "$work/app-1/root/srv/log/first"
+    docker app-1 start shop_db_1 shop_worker_1 >/dev/null
+    until_ok test -s "$work/app-1/root/srv/log/first"
+    prints '^db ' log app-1 first
+    docker app-1 rm -f filler-1 filler-2 >/dev/null
+    say "the first call of a container reaches a neighbour that has just started at another address"
 }
-until_ok has_healthy 6
-mark sick
-until_ok has_healthy 0
-rm "$work"/*/root/srv/log/sick
-for host in app-1 app-2; do compose $host up -d --scale api=1; done
-until_ok has_healthy 2
-until_ok fails prints shop_api_3 on app-1 sh -c 'ls /var/lib/weft-proxy-containers; pgrep -a weft'
-say "instances follow the containers and their health checks"
 
-for service in api db; do admin "echo 'Kind = \"service-defaults\" Name = \"$service\" Protocol = \"http\"' | weft config write -" >/dev/null; done
-admin "echo 'Kind = \"service-router\" Name = \"db\" Routes = [{ Destination { Service = \"api\" } }]' | weft config write -" >/dev/null
-for host in app-1 app-2; do
-    until_ok prints '^api 172' call $host worker db:5000
-    for _ in 1 2 3 4; do prints '^api 172' call $host worker api.virtual.consul; done
-done
-admin 'weft config delete --kind service-router --name db' >/dev/null
-say "routes apply to the names of Compose, and lead only to containers that the caller can reach"
+start_intruders() {
+    for host in "${hosts[@]}"; do prints '^outside' call "$host" intruder 10.80.0.10:7000; done
+    admin "echo 'Kind = \"mesh\" Outside = \"deny\"' | weft config write -" >/dev/null
+    for host in "${hosts[@]}"; do
+        until_ok is_denied call "$host" intruder 10.80.0.10:7000
+        start_neighbour "$host"
+        prints '^outside' neighbour "$host" 10.80.0.10:7000
+    done
 
-for host in app-1 app-2; do
-    docker $host run -d --name other --stop-signal KILL -p 9200:80 shop app serve other 80 >/dev/null
-    until_ok stranger $host:9200
-    on $host sh -c 'echo "other_ports = \"closed\"" >>/etc/weft-transparent.hcl'
-    until_ok fails stranger $host:9200
-    prints '^other' docker $host exec other app call localhost
-done
-holds "other_ports closes the published port of a container outside the mesh"
+    truncate --size 0 "$work"/*/root/srv/log/{attempts,intruders}
+    mark intrude
+    refuses_intruders
+    until_ok prints 'intruder +db' admin 'weft edges --refused'
+    until_ok admin "$(page verify)"
+    holds "strangers, neighbours and a denied service are refused, and weft verify agrees"
+}
+
+# holds_during ARGUMENT...        of docker-compose
+holds_during() {
+    for host in "${hosts[@]}"; do compose "$host" "$@"; done
+    holds "closed during $*"
+    refuses_intruders
+}
+
+restart_containers() { holds_during restart; }
+
+replace_and_scale_containers() {
+    holds_during up -d --force-recreate
+    holds_during up -d --scale api=3
+    until_ok has_healthy 6
+    mark sick
+    until_ok has_healthy 0
+    rm "$work"/*/root/srv/log/sick
+
+    local sidecars='ls /var/lib/weft-proxy-containers; ps -e -ww -o args'
+    prints shop_api_3 on app-1 sh -ec "$sidecars"
+    for host in "${hosts[@]}"; do compose "$host" up -d --scale api=1; done
+    until_ok has_healthy 2
+    until_ok prints_no shop_api_3 on app-1 sh -ec "$sidecars"
+    say "instances follow the containers and their health checks"
+}
+
+route_calls() {
+    for service in api db; do admin "echo 'Kind = \"service-defaults\" Name = \"$service\" Protocol = \"http\"' | weft config write -" >/dev/null; done
+    admin "echo 'Kind = \"service-router\" Name = \"db\" Routes = [{ Destination { Service = \"api\" } }]' | weft config write -" >/dev/null
+    for host in "${hosts[@]}"; do
+        until_ok prints '^api 172' call "$host" worker db:5000
+        for _ in 1 2 3 4; do prints '^api 172' call "$host" worker api.virtual.consul; done
+    done
+    admin 'weft config delete --kind service-router --name db' >/dev/null
+    say "routes apply to the names of Compose, and lead only to containers that the caller can reach"
+}
+
+close_other_ports() {
+    for host in "${hosts[@]}"; do
+        docker "$host" run -d --name other --stop-signal KILL -p 9200:80 shop app serve other 80 >/dev/null
+        until_ok stranger "$host:9200"
+        on "$host" sh -c 'echo "other_ports = \"closed\"" >>/etc/weft-transparent.hcl'
+        until_ok fails_with "Couldn't connect" stranger "$host:9200"
+        prints '^other' docker "$host" exec other app call localhost
+    done
+    holds "other_ports closes the published port of a container outside the mesh"
+}
 
 # A frozen unit restores nothing. The flush also removes Docker's rules, which its restart brings back.
-on app-1 systemctl kill --kill-whom=main --signal=STOP weft-transparent
-on app-1 nft flush ruleset
-docker app-1 restart shop_api_1 >/dev/null
-sleep 3
-on app-1 systemctl kill --kill-whom=main --signal=CONT weft-transparent
-until_ok prints '^api 172' call app-1 worker api:8000
-logs intruders | fails grep .
-say "closed during a start after nft flush ruleset"
+flush_the_rules() {
+    on app-1 systemctl kill --kill-whom=main --signal=STOP weft-transparent
+    on app-1 nft flush ruleset
+    docker app-1 restart shop_api_1 >/dev/null
+    sleep 3
+    keeps_logging app-1 attempts api:8000
+    on app-1 systemctl kill --kill-whom=main --signal=CONT weft-transparent
+    until_ok prints '^api 172' call app-1 worker api:8000
+    prints_no . logs intruders
+    say "closed during a start after nft flush ruleset"
+}
 
-on app-1 systemctl restart docker
-on app-2 systemctl stop podman.socket podman.service
-on app-2 podman restart shop_db_1 shop_intruder_1 >/dev/null
-until_ok prints 'engine podman' on app-2 weft transparent status
-on app-2 systemctl start podman.socket
-holds "closed during a restart of the engine"
+restart_engines() {
+    on app-1 systemctl restart docker
+    on app-2 systemctl stop podman.socket podman.service
+    on app-2 podman restart shop_db_1 shop_intruder_1 >/dev/null
+    until_ok prints 'engine podman' on app-2 weft transparent status
+    on app-2 systemctl start podman.socket
+    holds "closed during a restart of the engine"
+}
 
-for unit in weft weft-transparent; do
-    for host in app-1 app-2; do
-        on $host systemctl stop $unit
-        compose $host restart
-        sleep 2
-        on $host systemctl start $unit
+restart_containers_without_weft() {
+    for unit in weft weft-transparent; do
+        for host in "${hosts[@]}"; do
+            on "$host" systemctl stop $unit
+            compose "$host" restart
+            sleep 2
+            on "$host" systemctl start $unit
+        done
+        holds "closed during a restart of the containers without $unit.service"
     done
-    holds "closed during a restart of the containers without $unit.service"
-done
+}
 
-on server systemctl stop weft
-for host in app-1 app-2; do halt $host; boot $host; done
-for host in app-1 app-2; do until_ok docker $host exec shop_db_1 true; done
-until_ok stranger app-1:8080
-on server systemctl start weft
-for host in app-1 app-2; do until_ok on $host weft transparent status; done
-until_ok admin "$(page verify)"
-holds "closed during a reboot without the server; none of $(logs attempts | wc -w) attempts has got through"
+reboot_without_the_server() {
+    on server systemctl stop weft
+    for host in "${hosts[@]}"; do halt "$host"; boot "$host"; done
+    for host in "${hosts[@]}"; do until_ok docker "$host" exec shop_db_1 true; done
+    until_ok stranger app-1:8080
+    on server systemctl start weft
+    for host in "${hosts[@]}"; do until_ok on "$host" weft transparent status; done
+    until_ok admin "$(page verify)"
+    holds "closed during a reboot without the server; none of $(logs attempts | wc -w) attempts has got through"
+}
 
-on app-1 sh -ec "$(page disable)" >/dev/null
-fails prints weft on app-1 nft list tables 2>/dev/null
-fails on app-1 pgrep -f proxy-id
-until_ok has_healthy 1
-for server in api db web outside datagram; do until_ok prints " $server " logs intruders; done
-say "weft transparent disable leaves nothing behind, and all intruders get through at once"
+leave_the_mesh() {
+    until_ok has_healthy ${#hosts[@]}
+    prints weft on app-1 nft list tables
+    prints proxy-id on app-1 ps -e -ww -o args
+
+    on app-1 sh -ec "$(page disable)" >/dev/null
+    prints_no weft on app-1 nft list tables
+    prints_no proxy-id on app-1 ps -e -ww -o args
+    until_ok has_healthy $((${#hosts[@]} - 1))
+    intruders_get_through app-1
+    say "weft transparent disable leaves nothing behind, and all intruders get through at once"
+}
+
+# Each step begins with the machines that the one before has left.
+steps=(
+    start_stack
+    measure_without_the_mesh
+    move_into_the_mesh
+    measure_in_the_mesh
+    change_an_address
+    start_intruders
+    restart_containers
+    replace_and_scale_containers
+    route_calls
+    close_other_ports
+    flush_the_rules
+    restart_engines
+    restart_containers_without_weft
+    reboot_without_the_server
+    leave_the_mesh
+)
+[ -z "${QUICK:-}" ] || steps=(start_stack move_into_the_mesh start_intruders restart_containers leave_the_mesh)
+
+prepare_engines "$1"
+for step in "${steps[@]}"; do "$step"; done

@@ -16,8 +16,8 @@ case ${1:-} in
         ;;
     intrude)
         shift
-        until [ -e /log/strict ]; do sleep 0.2; done
         while sleep 0.1; do
+            [ -e /log/intrude ] || continue
             for address; do call "$address" intruder >/dev/null 2>&1 & done
             [ -z "${DATAGRAMS_TO:-}" ] || timeout 1 tftp -g -r intruder -l - "$DATAGRAMS_TO" 7000 >/dev/null 2>&1 &
             echo "$@" >>/log/attempts
