@@ -1,19 +1,36 @@
-//! Checks with `envoy --version` that weft supports an Envoy binary.
+//! Finds out the version of Envoy, and checks that weft supports it.
 
 use std::process::{Command, Stdio};
 
 use weft_client::failure::Failure;
 use weft_model::envoy::{EnvoyVersion, NEWEST, OLDEST};
 
+/// The release that an Envoy binary reports, which is empty if its output names none. `None` if the binary cannot run;
+/// the later attempt to start it reports that error.
+pub fn release_of(binary: &str) -> Option<String> {
+    let output = Command::new(binary).arg("--version").stdin(Stdio::null()).output().ok()?;
+    Some(release_in(&String::from_utf8_lossy(&output.stdout)).to_owned())
+}
+
+/// The release in the output of `envoy --version`: `envoy  version: COMMIT/1.40.0/Clean/RELEASE/BoringSSL`.
+fn release_in(output: &str) -> &str {
+    output.split_once("version:").and_then(|(_, version)| version.split('/').nth(1)).unwrap_or_default()
+}
+
+/// The version for which the bootstrap is written: the release that the binary has `reported`, else the one that the
+/// user has `given`, else the newest. A release that is too old counts as unknown, because a script that was written
+/// for Consul may still name it.
+pub fn for_bootstrap(reported: Option<&str>, given: Option<&str>) -> EnvoyVersion {
+    let mut versions = [reported, given].into_iter().flatten().filter_map(EnvoyVersion::parse);
+    versions.find(|version| *version >= OLDEST).unwrap_or(NEWEST)
+}
+
 /// Refuses an Envoy version that is too old, and warns of one that is newer than the tested versions.
 ///
 /// # Errors
 /// The version is too old. An unknown version causes only a warning.
-pub fn check(binary: &str) -> Result<(), Failure> {
-    // If the Envoy binary cannot run, the later attempt to start it reports the error.
-    let Ok(output) = Command::new(binary).arg("--version").stdin(Stdio::null()).output() else { return Ok(()) };
-
-    match check_release(&String::from_utf8_lossy(&output.stdout)) {
+pub fn check(binary: &str, release: &str) -> Result<(), Failure> {
+    match check_release(release) {
         VersionSupport::Supported => Ok(()),
         VersionSupport::Unverified(why) => {
             eprintln!("Warning: {binary}: {why}");
@@ -32,9 +49,7 @@ enum VersionSupport {
     TooOld(String),
 }
 
-/// Checks the version in the output of `envoy --version`: `envoy  version: COMMIT/1.40.0/Clean/RELEASE/BoringSSL`.
-fn check_release(output: &str) -> VersionSupport {
-    let release = output.split_once("version:").and_then(|(_, version)| version.split('/').nth(1)).unwrap_or_default();
+fn check_release(release: &str) -> VersionSupport {
     let range = format!("{OLDEST} to {NEWEST} are supported");
 
     match EnvoyVersion::parse(release) {
@@ -52,7 +67,7 @@ mod tests {
     use super::*;
 
     fn of(release: &str) -> VersionSupport {
-        check_release(&format!("\nenvoy  version: 7b8baff1758f/{release}/Clean/RELEASE/BoringSSL\n\n"))
+        check_release(release_in(&format!("\nenvoy  version: 7b8baff1758f/{release}/Clean/RELEASE/BoringSSL\n\n")))
     }
 
     #[test]
@@ -63,6 +78,15 @@ mod tests {
         assert_eq!(of("1.40.7"), VersionSupport::Supported);
         let new = "Envoy 1.41.0-dev is newer than the tested versions: 1.37 to 1.40 are supported";
         assert_eq!(of("1.41.0-dev"), VersionSupport::Unverified(new.to_owned()));
-        assert!(matches!(check_release("usage: envoy"), VersionSupport::Unverified(_)));
+        assert!(matches!(check_release(release_in("usage: envoy")), VersionSupport::Unverified(_)));
+    }
+
+    #[test]
+    fn the_bootstrap_is_for_the_first_usable_version_or_the_newest() {
+        assert_eq!(for_bootstrap(Some("1.37.2"), Some("1.40.0")), OLDEST);
+        assert_eq!(for_bootstrap(Some(""), Some("1.37.0")), OLDEST);
+        for given in [None, Some("1.29.4"), Some("latest")] {
+            assert_eq!(for_bootstrap(None, given), NEWEST);
+        }
     }
 }

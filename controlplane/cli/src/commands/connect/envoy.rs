@@ -16,6 +16,7 @@ use weft_launcher::envoy::start::Children;
 use weft_launcher::envoy::{start, version};
 use weft_model::GoDuration;
 use weft_model::catalog::ServiceKind;
+use weft_model::envoy::EnvoyVersion;
 use weft_model::settings;
 
 use super::control_plane;
@@ -60,8 +61,8 @@ pub(crate) struct Envoy {
     /// Envoy binary to run [default: envoy on PATH]
     #[arg(long, value_name = "FILE")]
     envoy_binary: Option<String>,
-    /// Accepted for compatibility with Consul: all supported Envoy versions have the same bootstrap
-    #[arg(long, value_name = "VERSION", hide = true)]
+    /// Version of Envoy, with --bootstrap or --ignore-envoy-compatibility [default: the newest supported one]
+    #[arg(long, value_name = "VERSION")]
     envoy_version: Option<String>,
     /// Skip the check of Envoy's version; the control plane still refuses versions that are too old
     #[arg(long)]
@@ -88,18 +89,24 @@ impl Envoy {
         if let Some(relay) = Relay::of(env) {
             return relay.run().await;
         }
-        let (bootstrap, children) = self.build(env).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
+
+        let binary = non_empty(&self.envoy_binary).unwrap_or("envoy");
+        let release =
+            if self.bootstrap || self.ignore_envoy_compatibility { None } else { version::release_of(binary) };
+        let version = version::for_bootstrap(release.as_deref(), self.envoy_version.as_deref());
+        let (bootstrap, children) =
+            self.build(env, version).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
         if self.bootstrap {
             return output::finish(&bootstrap);
         }
-        let binary = non_empty(&self.envoy_binary).unwrap_or("envoy");
-        if !self.ignore_envoy_compatibility {
-            version::check(binary)?;
+
+        if let Some(release) = &release {
+            version::check(binary, release)?;
         }
         Err(start::replace_process(binary, &bootstrap, &self.extra, &children))
     }
 
-    async fn build(&self, env: &Env) -> Result<(String, Children), Failure> {
+    async fn build(&self, env: &Env, version: EnvoyVersion) -> Result<(String, Children), Failure> {
         let admin = admin_address(&self.admin_bind)?;
         let mut resolved = self.gateway.resolve(&self.sidecar, env, !self.no_central_config).await?;
         if !self.no_central_config && bootstrap::takes_chosen_interval(&resolved.proxy.config) {
@@ -131,6 +138,7 @@ impl Envoy {
         let advisor = if self.bootstrap || resolved.kind == ServiceKind::MeshGateway { None } else { advisor_socket() };
 
         let settings = EnvoySettings {
+            version,
             admin,
             admin_access_log: self.admin_access_log_path.clone(),
             control_plane: control_plane.clone(),

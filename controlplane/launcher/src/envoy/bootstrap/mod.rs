@@ -20,7 +20,7 @@ use rustix::net::{AddressFamily, SocketType};
 use serde_json::{Map, Value, json};
 use weft_client::Address;
 use weft_client::env::Env;
-use weft_model::envoy::LISTENER_FORM;
+use weft_model::envoy::{EnvoyVersion, LISTENER_FORM};
 use weft_model::secret::Secret;
 use weft_names::namespace;
 
@@ -44,6 +44,7 @@ pub struct Proxy {
 /// The bootstrap settings of an Envoy from the command line.
 #[derive(Clone, Debug)]
 pub struct EnvoySettings {
+    pub version: EnvoyVersion,
     pub admin: SocketAddr,
     pub admin_access_log: String,
     /// The gRPC addresses of the control plane's servers. Envoy can use any of them.
@@ -72,6 +73,14 @@ pub struct ControlPlaneTls {
 pub(crate) const AGENT_CLUSTER: &str = "local_agent";
 pub(crate) const RELAY_CLUSTER: &str = "local_agent_relay";
 
+/// The runtime guard with which Envoy ends internal connections with a reset, and the first version that has it. Earlier
+/// versions log an error with a stack trace if it is set.
+const RESET_GUARD: &str = "envoy.reloadable_features.enable_send_rst_on_user_space_socket";
+const RESET_GUARD_SINCE: EnvoyVersion = EnvoyVersion { major: 1, minor: 40 };
+
+/// The first version whose external processor has the field `emit_client_span`.
+const EMIT_CLIENT_SPAN_SINCE: EnvoyVersion = EnvoyVersion { major: 1, minor: 40 };
+
 /// Builds Envoy's bootstrap configuration.
 ///
 /// # Errors
@@ -85,7 +94,7 @@ pub fn build(proxy: &Proxy, settings: &EnvoySettings, env: &Env) -> Result<Value
         "static_resources": static_resources(settings, &options),
         "stats_config": options.stats_config.clone().unwrap_or_else(|| stats::config(proxy, &options)),
         "dynamic_resources": dynamic_resources(settings),
-        "layered_runtime": layered_runtime(),
+        "layered_runtime": layered_runtime(settings.version),
     });
 
     if settings.advisor.is_some() {
@@ -139,16 +148,19 @@ fn admin(settings: &EnvoySettings) -> Value {
 }
 
 /// Envoy's runtime settings: a fixed layer, and above it one from the control plane.
-fn layered_runtime() -> Value {
+fn layered_runtime(version: EnvoyVersion) -> Value {
+    let mut fixed = Map::new();
+    if version >= RESET_GUARD_SINCE {
+        // The reset would discard the response to `Connection: close`.
+        fixed.insert(RESET_GUARD.to_owned(), json!(false));
+    }
+    // Intentions compile to regular expressions that exceed Envoy's default program size.
+    fixed.insert("re2.max_program_size.error_level".to_owned(), json!(1_048_576));
+
     json!({
         "layers": [{
             "name": "base",
-            "static_layer": {
-                // The internal listener would end with a reset, which discards the response to `Connection: close`.
-                "envoy.reloadable_features.enable_send_rst_on_user_space_socket": false,
-                // Intentions compile to regular expressions that exceed Envoy's default program size.
-                "re2.max_program_size.error_level": 1_048_576,
-            },
+            "static_layer": fixed,
         }, {
             "name": "weft",
             "rtds_layer": {
@@ -183,10 +195,19 @@ fn node(proxy: &Proxy, settings: &EnvoySettings) -> Value {
             "namespace": proxy.namespace(),
             "partition": weft_names::PARTITION,
             "node_name": proxy.node,
-            LISTENER_FORM: if settings.advisor.is_some() { 8 } else { 7 },
+            LISTENER_FORM: listener_form(settings),
             weft_names::on_demand::METADATA: "",
         },
     })
+}
+
+/// The number of the [form](weft_mesh::plan::ListenerForm) that Envoy's listeners keep for as long as it runs.
+fn listener_form(settings: &EnvoySettings) -> u32 {
+    match settings.advisor {
+        None => 7,
+        Some(_) if settings.version >= EMIT_CLIENT_SPAN_SINCE => 8,
+        Some(_) => 9,
+    }
 }
 
 /// The clusters and listeners that do not come over xDS: those for the control plane and for exposed admin pages, and the

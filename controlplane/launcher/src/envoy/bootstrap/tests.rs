@@ -1,5 +1,6 @@
 //! Every folder of `testdata/bootstrap` holds a proxy (`input.json`) and the expected bootstrap (`bootstrap.json`) or
-//! error (`error.txt`). `UPDATE_GOLDEN=1` rewrites the expected files.
+//! error (`error.txt`). `UPDATE_GOLDEN=1` rewrites the expected files. A case is for the oldest supported Envoy, unless
+//! its input has an `envoy_version`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -8,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use weft_client::{GRPC, Security};
+use weft_model::envoy::OLDEST;
 
 use super::*;
 
@@ -50,6 +52,7 @@ fn proxy(input: &Value) -> Proxy {
 fn settings(input: &Value) -> EnvoySettings {
     let text = |key: &str, fallback: &str| input[key].as_str().unwrap_or(fallback).to_owned();
     EnvoySettings {
+        version: input["envoy_version"].as_str().map_or(OLDEST, |version| EnvoyVersion::parse(version).unwrap()),
         admin: text("admin", "127.0.0.1:19000").parse().unwrap(),
         admin_access_log: text("admin_access_log", "/dev/null"),
         control_plane: text("control_plane", "127.0.0.1:8502")

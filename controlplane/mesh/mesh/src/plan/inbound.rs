@@ -252,10 +252,8 @@ fn add_listener(
 fn can_count_plain_requests(inbound: &Inbound, app: &LocalApp) -> bool {
     let has_plain_callers = inbound.is_permissive || !inbound.networks.is_empty();
     let needs_own_cluster = inbound.passes_caller || app.proxy_header.is_some() || app.max_connections.is_some();
-    matches!(
-        inbound.form,
-        ListenerForm::Handshaking | ListenerForm::Lean | ListenerForm::Marking | ListenerForm::Advised
-    ) && inbound.protocol.is_http()
+    (inbound.form == ListenerForm::Handshaking || inbound.form.is_lean())
+        && inbound.protocol.is_http()
         && has_plain_callers
         && !needs_own_cluster
 }

@@ -29,6 +29,8 @@ pub enum ListenerForm {
     Marking,
     /// Marking listeners of an Envoy that has an advisor.
     Advised,
+    /// Advised listeners of an Envoy before 1.40, which has no field that keeps its calls of the advisor out of traces.
+    AdvisedWithSpans,
     /// The listeners of the built-in proxy: as needed, and reporting.
     BuiltInProxy,
     /// The listeners of a gRPC program that takes the place of a sidecar.
@@ -56,6 +58,7 @@ impl ListenerForm {
             5 => Self::Handshaking,
             6 => Self::Lean,
             7 => Self::Marking,
+            9 => Self::AdvisedWithSpans,
             _ => Self::LATEST,
         }
     }
@@ -63,36 +66,36 @@ impl ListenerForm {
     /// Whether listeners have all properties of [`Self::Tolerant`].
     #[must_use]
     pub const fn is_tolerant(self) -> bool {
-        matches!(self, Self::Tolerant | Self::Handshaking | Self::Lean | Self::Marking | Self::Advised)
+        matches!(self, Self::Tolerant | Self::Handshaking) || self.is_lean()
     }
 
     /// Whether listeners have all properties of [`Self::Lean`].
     #[must_use]
     pub const fn is_lean(self) -> bool {
-        matches!(self, Self::Lean | Self::Marking | Self::Advised)
+        matches!(self, Self::Lean) || self.is_marking()
     }
 
     /// Whether listeners have all properties of [`Self::Marking`].
     #[must_use]
     pub const fn is_marking(self) -> bool {
-        matches!(self, Self::Marking | Self::Advised)
+        matches!(self, Self::Marking) || self.has_advisor()
     }
 
     /// Whether listeners have all properties of [`Self::Advised`].
     #[must_use]
     pub const fn has_advisor(self) -> bool {
-        matches!(self, Self::Advised)
+        matches!(self, Self::Advised | Self::AdvisedWithSpans)
     }
 
     /// Whether listeners have a filter for the handshakes of WebSockets. The built-in proxy needs none.
     #[must_use]
     pub const fn has_websocket_filter(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::Marking | Self::Advised)
+        matches!(self, Self::Handshaking) || self.is_lean()
     }
 
     /// Whether a listener can accept connections both with and without a header of the PROXY protocol.
     pub(super) const fn has_optional_proxy_header(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::Marking | Self::Advised | Self::BuiltInProxy)
+        matches!(self, Self::Handshaking | Self::BuiltInProxy) || self.is_lean()
     }
 
     /// Whether listeners have the same filters and options for all HTTP protocols and settings.
@@ -111,7 +114,7 @@ impl ListenerForm {
     /// those of the hosts outside the mesh.
     #[must_use]
     pub const fn reports_plain_callers(self) -> bool {
-        matches!(self, Self::Handshaking | Self::Lean | Self::Marking | Self::Advised | Self::BuiltInProxy)
+        matches!(self, Self::Handshaking | Self::BuiltInProxy) || self.is_lean()
     }
 
     /// Whether the TCP listeners of a gateway can choose an instance by the address of the client.

@@ -63,7 +63,8 @@ impl ListenerLimits {
             | ListenerForm::Handshaking
             | ListenerForm::Lean
             | ListenerForm::Marking
-            | ListenerForm::Advised => self,
+            | ListenerForm::Advised
+            | ListenerForm::AdvisedWithSpans => self,
             ListenerForm::BuiltInProxy => Self { idle_ms: None, ..self },
             ListenerForm::AsNeeded | ListenerForm::Uniform | ListenerForm::Reporting | ListenerForm::Proxyless => {
                 Self::default()

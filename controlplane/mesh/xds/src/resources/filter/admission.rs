@@ -1,6 +1,7 @@
 //! The HTTP filter that lets Envoy's advisor hold or shed a request. It is off unless the advisor turns on the route that
 //! enables it, and a request passes if the advisor fails.
 
+use weft_mesh::plan::ListenerForm;
 use weft_proto::any;
 use weft_proto::envoy::core::HeaderValue;
 use weft_proto::envoy::filter::http::ext_proc::ext_proc_per_route::Override;
@@ -41,8 +42,8 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
         response_attributes: vec![DETAILS_ATTRIBUTE.to_owned(), SIZE_ATTRIBUTE.to_owned()],
         forward_rules: Some(HeaderForwardingRules { allowed_headers, ..HeaderForwardingRules::default() }),
         route_cache_action: RouteCacheAction::Retain.into(),
-        // The advisor is no part of the user's traces. An Envoy that does not know this field ignores it.
-        emit_client_span: Some(boolean(false)),
+        // The advisor is no part of the user's traces.
+        emit_client_span: (spec.form != ListenerForm::AdvisedWithSpans).then(|| boolean(false)),
         stat_prefix: "admission".to_owned(),
         ..ExternalProcessor::default()
     })))
