@@ -429,6 +429,7 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
         revoked_search,
         has_ipv6,
         has_paths,
+        envoy: weft_xds::ads::envoy_version(node),
     }
 }
 

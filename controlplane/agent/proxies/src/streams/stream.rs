@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep_until};
 use weft_mesh::plan::{Asked, ListenerForm};
 use weft_mesh::revoked::{RevokedForm, RevokedSearch};
 use weft_mesh::{Notice, ProxyId, source_networks};
+use weft_model::envoy::EnvoyVersion;
 use weft_model::secret::Secret;
 use weft_model::{ServiceName, Topic};
 use weft_state::{State, StateView, Subscription, secret_hash};
@@ -52,6 +53,7 @@ pub(super) struct ProxyFeatures {
     pub(super) revoked_search: RevokedSearch,
     pub(super) has_ipv6: bool,
     pub(super) has_paths: bool,
+    pub(super) envoy: Option<EnvoyVersion>,
 }
 
 /// The resources of one xDS stream: implements [`source::Subscription`].
@@ -118,6 +120,7 @@ impl ProxyStream {
             revoked_search,
             has_ipv6,
             has_paths,
+            envoy,
         } = features;
         let has_revocable_leaves = shared.store.current().has_revocable_leaves();
 
@@ -126,6 +129,7 @@ impl ProxyStream {
             .with_listeners(listeners)
             .with_ipv6(has_ipv6)
             .with_paths(has_paths)
+            .with_envoy(envoy)
             .with_revoked_form(revoked_form)
             .with_revoked_search(revoked_search);
         let (compiler, leaf, held_leaf) = match key_holder {

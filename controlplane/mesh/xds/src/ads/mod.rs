@@ -36,6 +36,7 @@ use crate::source::{ResourceSource, StreamRefused};
 
 pub use asked::first_asked;
 pub use backlog::Backlog;
+pub use node::envoy_version;
 
 /// The limits of the ADS service.
 #[derive(Debug, Clone)]

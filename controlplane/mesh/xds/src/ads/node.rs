@@ -55,7 +55,7 @@ pub(super) fn agent(node: &Node) -> String {
 }
 
 /// The Envoy version of an xDS client; `None` for other clients, and for an Envoy that does not send its version.
-fn envoy_version(node: &Node) -> Option<EnvoyVersion> {
+pub fn envoy_version(node: &Node) -> Option<EnvoyVersion> {
     if node.user_agent_name != "envoy" {
         return None;
     }

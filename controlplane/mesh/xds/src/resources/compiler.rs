@@ -24,6 +24,7 @@ use weft_mesh::revoked::{RevokedForm, RevokedSearch, RootsWithRevoked};
 use weft_mesh::{Notice, Part, Plan, ProxyId};
 use weft_model::ca::Leaf;
 use weft_model::catalog::Service;
+use weft_model::envoy::EnvoyVersion;
 use weft_model::{ServiceName, Topic};
 use weft_state::{State, StateView};
 
@@ -31,7 +32,7 @@ use super::built_parts::{BuiltParts, Planned};
 use super::group::{Group, GroupResources};
 use super::shared::SharedResources;
 use super::topics::Topics;
-use super::{gateway, secret};
+use super::{gateway, secret, spans};
 use crate::set::{Resource, ResourceSet, ResourceType};
 
 /// The compiler for the xDS resources of one proxy.
@@ -44,6 +45,8 @@ pub struct ProxyCompiler {
     revoked_search: RevokedSearch,
     has_ipv6: bool,
     has_paths: bool,
+    /// `None`: the proxy is no Envoy, or has not sent its version.
+    envoy: Option<EnvoyVersion>,
     /// `None`: the proxy is no sidecar.
     group: Option<Arc<Derived<Group>>>,
     of_group: Arc<GroupResources>,
@@ -107,6 +110,7 @@ impl ProxyCompiler {
             revoked_search: RevokedSearch::default(),
             has_ipv6: true,
             has_paths: true,
+            envoy: None,
             group: None,
             of_group: Arc::default(),
             is_sharing: false,
@@ -162,6 +166,12 @@ impl ProxyCompiler {
     #[must_use]
     pub fn with_paths(self, has_paths: bool) -> Self {
         Self { has_paths, ..self }
+    }
+
+    /// Changes the compiler to one for this version of Envoy, whose resources have only fields that it knows.
+    #[must_use]
+    pub fn with_envoy(self, envoy: Option<EnvoyVersion>) -> Self {
+        Self { envoy, ..self }
     }
 
     /// Compiles those parts of the proxy's configuration from `state` that depend on `fired`, the topics that have
@@ -402,6 +412,11 @@ impl ProxyCompiler {
         }
         if !self.has_ipv6 {
             parts = parts.into_iter().map(without_ipv6::adapt).collect();
+        }
+        if let Some(envoy) = self.envoy
+            && let Some(plan) = &mut self.plan
+        {
+            plan.notices.extend(spans::adapt_to(envoy, &mut parts));
         }
         Planned { parts, topics: view.into_topics() }
     }

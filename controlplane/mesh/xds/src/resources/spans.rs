@@ -1,7 +1,11 @@
 //! The `tracing` of HTTP connection managers.
 
-use weft_mesh::Notice;
-use weft_mesh::plan::{CollectorProtocol, Tracer, Tracing as Asked};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use weft_mesh::plan::{CollectorProtocol, GatewayPart, Tracer, Tracing as Asked};
+use weft_mesh::{Notice, Part};
+use weft_model::envoy::EnvoyVersion;
 use weft_proto::envoy::core::TypedExtensionConfig;
 use weft_proto::envoy::extension::trace_samplers::{ParentBasedSamplerConfig, TraceIdRatioBasedSamplerConfig};
 use weft_proto::envoy::filter::network::http_connection_manager::http_connection_manager::Tracing;
@@ -16,6 +20,9 @@ use super::custom_json;
 
 /// How long Envoy waits for the collector to accept a batch of spans.
 const EXPORT_TIMEOUT_MS: u64 = 5000;
+
+/// The first version of Envoy with the field `no_context_propagation`.
+const NO_PROPAGATION_SINCE: EnvoyVersion = EnvoyVersion { major: 1, minor: 38 };
 
 /// The place of a listener on the way of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,6 +47,42 @@ pub(super) fn tracing(asked: &Asked, place: Place) -> Option<Tracing> {
         Asked::Bootstrap => Some(Tracing { random_sampling: Some(Percent { value: 0.0 }), ..Tracing::default() }),
         Asked::Custom(json) => custom_json::read(json).ok(),
     }
+}
+
+/// Turns off the tracer of a terminating gateway whose Envoy would write trace headers for services outside the mesh,
+/// and returns a notice if the gateway had one.
+pub(super) fn adapt_to(envoy: EnvoyVersion, parts: &mut BTreeSet<Part>) -> Option<Notice> {
+    if envoy >= NO_PROPAGATION_SINCE {
+        return None;
+    }
+
+    let mut had_tracer = false;
+    for mut part in std::mem::take(parts) {
+        had_tracer |= remove_egress_tracer(&mut part);
+        parts.insert(part);
+    }
+
+    let reason = format!(
+        "Envoy {envoy} would write trace headers for services outside the mesh, so the gateway records no spans; \
+         upgrade to Envoy {NO_PROPAGATION_SINCE} or newer"
+    );
+    had_tracer.then(|| Notice::new("tracing", reason))
+}
+
+/// Whether the part is the listener of a terminating gateway, and had a tracer.
+fn remove_egress_tracer(part: &mut Part) -> bool {
+    if let Part::Patched(patched) = part {
+        return remove_egress_tracer(&mut Arc::make_mut(patched).part);
+    }
+    let Part::Gateway(part) = part else { return false };
+    let GatewayPart::Terminating(listener) = Arc::make_mut(part) else { return false };
+
+    let mut had_tracer = false;
+    for chain in listener.chains.iter_mut().filter(|chain| matches!(chain.tracing, Some(Asked::Plain(_)))) {
+        Arc::make_mut(chain).tracing = None;
+        had_tracer = true;
+    }
+    had_tracer
 }
 
 /// A notice if `envoy_listener_tracing_json` is invalid.
