@@ -37,6 +37,7 @@ async fn each_cause_of_a_failed_call_is_named() {
     mesh.agent.put("/v1/agent/check/fail/service:api-1", &json!(null)).await;
     expect(&mesh, &check, 2, &["✕ web may not call api, by intention", "✕ No healthy endpoints", "✕ 0 of 1"]).await;
 
+    mesh.web.process.expect_complaint("Address already in use");
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let upstreams = json!([{ "DestinationName": "other", "LocalBindPort": port }]);

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Process, ProxyKind, SECOND, Scratch, binary, callee, caller, envoy_binary, free_port, in_own_network, run,
-    until_ok,
+    Agent, Process, ProxyKind, SECOND, Scratch, binary, callee, caller, envoy_binary, envoy_bootstrap, free_port,
+    in_own_network, run, until_ok,
 };
 
 /// Waits until `weft verify api` has this exit code, and a result with this text. Returns that result.
@@ -141,10 +141,9 @@ async fn the_prober_of_a_pod_serves_its_envoy() {
     let application = TcpListener::bind("127.0.0.1:0").unwrap();
     agent.register(&callee("api", "api", application.local_addr().unwrap().port(), free_port())).await;
 
-    let bootstrap =
-        run(&["connect", "envoy", "--sidecar-for", "api", "--bootstrap", "--http-addr", &agent.address()]).await;
+    let bootstrap = envoy_bootstrap(&["--sidecar-for", "api", "--http-addr", &agent.address()]).await;
     let mut envoy = Command::new(envoy_binary());
-    envoy.args(["--disable-hot-restart", "--concurrency", "1", "--config-yaml", &bootstrap.stdout]);
+    envoy.args(["--disable-hot-restart", "--concurrency", "1", "--config-yaml", &bootstrap]);
     let _envoy = Process::start("envoy", &mut envoy, scratch.path());
     until_found(&agent, 3, "runs no probes").await;
 

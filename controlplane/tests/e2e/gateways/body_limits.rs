@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tokio::net::TcpStream;
-use weft_testkit::{Agent, ProxyKind, Scratch, exchange, free_port, with_both_proxies};
+use weft_testkit::{Agent, ProxyKind, Scratch, envoy_version, exchange, free_port, with_both_proxies};
 
 use super::api::rule;
 use super::{Client, Service};
@@ -25,8 +25,17 @@ async fn large_request_bodies_are_refused(proxy: ProxyKind, _: ProxyKind) {
     ] {
         agent.write_config(&entry).await;
     }
-    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
-    Client { port, host: "a.test", ca: None }.expect("/rule", "", " 200 ").await;
+    let mut gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let client = Client { port, host: "a.test", ca: None };
+
+    // An older Envoy lacks the filter, so it fails the limited routes and serves the others.
+    if proxy == ProxyKind::Envoy && envoy_version().as_str() < "1.40" {
+        gateway.process.expect_complaint("body_size_limit");
+        client.expect("/", "", " 200 ").await;
+        client.expect("/rule", "", " 500 ").await;
+        return;
+    }
+    client.expect("/rule", "", " 200 ").await;
 
     for (path, length, status) in
         [("/rule", 10, 200), ("/rule", 11, 413), ("/service", 20, 200), ("/service", 21, 413), ("/", 99, 200)]

@@ -6,8 +6,8 @@ use std::process::Command;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair, date_time_ymd};
 use serde_json::{Value, json};
 use weft_testkit::{
-    Agent, Identity, Process, ProxyKind, SECOND, SMALL_ENVOY, Scratch, envoy_binary, free_port, run, until_ok,
-    with_both_proxies,
+    Agent, Identity, Process, ProxyKind, SECOND, SMALL_ENVOY, Scratch, envoy_binary, envoy_bootstrap, free_port, run,
+    until_ok, with_both_proxies,
 };
 
 use super::api::inline;
@@ -194,7 +194,7 @@ async fn an_envoy_with_a_printed_bootstrap_loses_only_the_site_of_a_wrong_key() 
     let flags =
         ["--gateway", "api", "--register", "--service", "edge", "--http-addr", &address, "--admin-bind", &admin];
     let bootstrap = scratch.path().join("bootstrap.json");
-    fs::write(&bootstrap, run(&[&["connect", "envoy", "--bootstrap"], &flags[..]].concat()).await.stdout).unwrap();
+    fs::write(&bootstrap, envoy_bootstrap(&flags).await).unwrap();
     let mut command = Command::new(envoy_binary());
     let _envoy = Process::start("envoy", command.arg("--config-path").arg(bootstrap).args(SMALL_ENVOY), scratch.path());
 

@@ -1,7 +1,9 @@
 //! The setting `tracing` of proxies.
 
 use serde_json::{Value, json};
-use weft_testkit::{Agent, BuiltInProxy, ProxyKind, SECOND, Scratch, free_port, until, until_ok, with_both_proxies};
+use weft_testkit::{
+    Agent, BuiltInProxy, ProxyKind, SECOND, Scratch, envoy_version, free_port, until, until_ok, with_both_proxies,
+};
 
 use super::collector::Collector;
 use super::{CALLER, Pair, TRACE, assert_all_accepted, call, echo_headers, traceparent, when_ready, write_defaults};
@@ -93,6 +95,13 @@ async fn gateways_make_two_spans_and_a_terminating_gateway_writes_no_headers(pro
     let seen = call(&mut client, &[("traceparent", &traceparent(CALLER))]).await;
     // The application gets the header as the ingress gateway has written it.
     assert_eq!(collector.path(CALLER, parent(&seen)).await, ["in", "in"]);
+
+    let proxies = agent.get("/v1/weft/proxies").await.to_string();
+    let records_spans = proxy == ProxyKind::Own || envoy_version() != "1.37";
+    assert_eq!(proxies.contains("the gateway records no spans"), !records_spans, "{proxies}");
+    if !records_spans {
+        return;
+    }
     let server = collector.find(|span| span.parent == parent(&seen)).await;
     let client = collector.find(|span| span.parent == server.id).await;
     assert_eq!([server.service, client.service], ["out", "out"]);

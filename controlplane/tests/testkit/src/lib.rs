@@ -1,5 +1,6 @@
 //! What tests with real processes and sockets share. Everything that a test starts here ends when it is dropped, and a
-//! failed test prints the end of each log.
+//! failed test prints the end of each log. A test fails if an Envoy [complains](envoy_complaints) about its
+//! configuration.
 //!
 //! | to start | use |
 //! |---|---|
@@ -48,6 +49,7 @@ mod seed;
 mod server;
 mod sidecar;
 mod streaming;
+mod strict_envoy;
 mod tls;
 mod until;
 mod upstream;
@@ -70,12 +72,13 @@ pub use mesh::{BuiltInProxy, Instance, Mesh, Plan, Protocol, callee, caller};
 pub use pair::{first_call, pair};
 pub use path::{Paths, Program, SidecarPath, serve};
 pub use process::{Output, Process, repository, run};
-pub use programs::{binary, envoy_binary, program_from};
+pub use programs::{binary, envoy_binary, envoy_version, program_from};
 pub use scratch::Scratch;
 pub use seed::seeded;
 pub use server::{Server, Setup};
-pub use sidecar::{ProxyKind, SMALL_ENVOY, Sidecar, state_dir};
+pub use sidecar::{ProxyKind, SMALL_ENVOY, Sidecar, envoy_bootstrap, state_dir};
 pub use streaming::{AnyError, Chunks, HttpConnection, chunks, one_chunk, serve_http};
+pub use strict_envoy::{envoy_complaints, validate_with_envoy};
 pub use tls::{Handshake, Identity, OtherAuthority, any_server, envoy_client};
 pub use until::{SECOND, print_times, until, until_ok};
 pub use upstream::Upstream;

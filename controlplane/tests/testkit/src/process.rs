@@ -1,11 +1,12 @@
 //! Child processes that are killed when dropped, and `weft` commands.
 
 use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 
-use super::{SECOND, binary, until_ok};
+use super::{SECOND, binary, envoy_complaints, until_ok};
 
 /// The root of the source tree.
 pub fn repository() -> &'static Path {
@@ -14,12 +15,17 @@ pub fn repository() -> &'static Path {
 
 /// A running process in its own process group, killed when dropped or when the test's process ends. If the test fails,
 /// the last lines of its log are printed.
+///
+/// Dropping it fails the test if the process or one of its children is an Envoy that has [complained](envoy_complaints).
 pub struct Process {
     name: String,
     command: Command,
     child: Child,
     watchdog: Child,
     log: PathBuf,
+    /// The log, positioned at the first line of this process. It stays readable after its folder is removed.
+    own_lines: File,
+    expected_complaints: Vec<&'static str>,
 }
 
 impl Process {
@@ -27,10 +33,19 @@ impl Process {
     pub fn start(name: &str, command: &mut Command, dir: &Path) -> Self {
         let log = dir.join(format!("{}.log", name.replace('/', ".")));
         let file = File::options().create(true).append(true).open(&log).unwrap();
+        let mut own_lines = File::open(&log).unwrap();
+        own_lines.seek(SeekFrom::End(0)).unwrap();
+
         command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file).process_group(0);
         let child = command.spawn().unwrap_or_else(|error| panic!("cannot start {name} ({command:?}): {error}"));
         let command = std::mem::replace(command, Command::new(""));
-        Self { name: name.to_owned(), command, watchdog: watchdog(&child), child, log }
+        let watchdog = watchdog(&child);
+        Self { name: name.to_owned(), command, child, watchdog, log, own_lines, expected_complaints: Vec::new() }
+    }
+
+    /// Allows Envoy's complaints that contain this text, for a test that gives it an invalid configuration on purpose.
+    pub fn expect_complaint(&mut self, text: &'static str) {
+        self.expected_complaints.push(text);
     }
 
     /// Kills the process if it runs, and starts its command again.
@@ -102,7 +117,15 @@ impl Drop for Process {
             let lines: Vec<_> = log.lines().collect();
             let tail = lines[lines.len().saturating_sub(40)..].join("\n");
             eprintln!("--- {} ({ended:?}), last lines of its log:\n{tail}", self.name);
+            return;
         }
+
+        let mut log = Vec::new();
+        self.own_lines.read_to_end(&mut log).unwrap();
+        let log = String::from_utf8_lossy(&log);
+        let mut complaints = envoy_complaints(&log);
+        complaints.retain(|line| !self.expected_complaints.iter().any(|text| line.contains(text)));
+        assert!(complaints.is_empty(), "{}: Envoy objects to its configuration:\n{}", self.name, complaints.join("\n"));
     }
 }
 

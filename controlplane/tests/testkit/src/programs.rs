@@ -3,6 +3,7 @@
 use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::process::Command;
 
 /// The `weft` under test: `WEFT_BIN`, or the one in the build directory of the running test.
 pub fn binary() -> PathBuf {
@@ -19,6 +20,13 @@ pub fn binary() -> PathBuf {
 pub fn envoy_binary() -> PathBuf {
     find_envoy(|name| env::var_os(name))
         .expect("this test needs Envoy: run `scripts/envoy.sh` once to download it, or set WEFT_ENVOY to its path")
+}
+
+/// The minor version of that Envoy, such as `1.40`. These texts compare like the versions.
+pub fn envoy_version() -> String {
+    let printed = String::from_utf8(Command::new(envoy_binary()).arg("--version").output().unwrap().stdout).unwrap();
+    let release = printed.split_once("version:").and_then(|(_, version)| version.split('/').nth(1)).expect(&printed);
+    release.rsplit_once('.').expect(&printed).0.to_owned()
 }
 
 /// The path in an environment variable, for a program that only the slow tests need. `script` prints that path.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Agent, Api, Process, Scratch, Xds, binary, envoy_binary, free_port, run, until_ok};
+use super::{Agent, Api, Process, Scratch, Xds, binary, envoy_binary, envoy_version, free_port, run, until_ok};
 
 const START: Duration = Duration::from_secs(30);
 /// Envoy's flags for one worker thread and no hot restart, so that many Envoys can run at the same time.
@@ -153,11 +153,9 @@ impl Sidecar {
         let admin = free_port();
         let address = agent.address();
         let bind = format!("127.0.0.1:{admin}");
-        let flags = ["--sidecar-for", id, "--http-addr", &address, "--admin-bind", &bind, "--bootstrap"];
-        let printed = run(&[&["connect", "envoy"], &flags[..]].concat()).await;
-        assert_eq!(printed.code, 0, "{}", printed.stderr);
-        let bootstrap = printed.stdout.replace("DELTA_GRPC", "GRPC");
-        assert_ne!(bootstrap, printed.stdout, "expected DELTA_GRPC in the bootstrap: {bootstrap}");
+        let printed = envoy_bootstrap(&["--sidecar-for", id, "--http-addr", &address, "--admin-bind", &bind]).await;
+        let bootstrap = printed.replace("DELTA_GRPC", "GRPC");
+        assert_ne!(bootstrap, printed, "expected DELTA_GRPC in the bootstrap: {bootstrap}");
         let file = scratch.path().join(format!("{}-bootstrap.json", id.replace('/', ".")));
         std::fs::write(&file, bootstrap).unwrap();
         let mut command = Command::new(envoy_binary());
@@ -339,6 +337,14 @@ impl Sidecar {
         .await
         .1
     }
+}
+
+/// The output of `weft connect envoy --bootstrap` with these flags, for the Envoy of the tests.
+pub async fn envoy_bootstrap(flags: &[&str]) -> String {
+    let printed =
+        run(&[&["connect", "envoy", "--bootstrap", "--envoy-version", &envoy_version()], flags].concat()).await;
+    assert_eq!(printed.code, 0, "{}", printed.stderr);
+    printed.stdout
 }
 
 /// The state directory of the built-in proxy for a service.
