@@ -30,12 +30,13 @@ for index in 1 2; do
     on gateway-$index sh -ec 'systemctl start weft; systemctl start weft-gateway@mesh'
 done
 
-prints 'WEFT_HTTP_TOKEN_FILE' on server weft transparent enable --compose shop
+for host in server server-2; do prints '^db ' call $host intruder db:5000; done
+fails_with 'WEFT_HTTP_TOKEN_FILE' on server weft transparent enable --compose shop
 admin "$(page enable)" >/dev/null
 prints 'Compose project shop' admin_2 'weft transparent plan'
 admin_2 'weft transparent enable --plan' >/dev/null
 until_ok works
-for host in server server-2; do fails call $host intruder db:5000; done
+for host in server server-2; do is_denied call $host intruder db:5000; done
 until_ok admin "$(page verify)"
 until_ok admin_2 "$(page verify)"
 admin 'weft intention create job db' >/dev/null
@@ -51,13 +52,14 @@ write 'Kind = "service-resolver" Name = "db" Redirect { Datacenter = "dc2" }'
 docker server stop shop_db_1 >/dev/null
 admin "weft acl set-agent-token dns $(<"$work/server/root/etc/weft.d/management.token")" >/dev/null
 until_ok prints '^db ' call server worker db.virtual.consul
-fails call server intruder db.virtual.consul
+is_denied call server intruder db.virtual.consul
 admin 'weft config delete --kind service-resolver --name db' >/dev/null
 docker server start shop_db_1 >/dev/null
 say "a container calls one in another datacenter, through the gateways"
 
 admin 'weft snapshot save backup.snap' >/dev/null
 docker server run -d --name cache --network-alias cache --stop-signal KILL --network shop_default shop app serve cache 80 >/dev/null
+until_ok prints '^cache ' call server intruder cache
 admin 'weft transparent enable --container cache=team/cache; weft intention create worker team/cache' >/dev/null
 docker server rename cache renamed
 docker server stop renamed >/dev/null
@@ -65,13 +67,13 @@ on server systemctl restart weft-transparent
 docker server start renamed >/dev/null
 until_ok prints '^cache ' call server worker cache
 until_ok prints 'team/cache +renamed +80 +in the mesh' on server weft transparent status
-fails call server intruder cache
+is_denied call server intruder cache
 say "a renamed container stays in the mesh"
 
 compose server up -d --force-recreate --scale api=2
 admin 'weft snapshot restore backup.snap' >/dev/null
 until_ok prints '^api ' call server worker shop_api_2:8000
-fails call server intruder cache
+is_denied call server intruder cache
 admin 'weft transparent enable; weft intention create worker team/cache' >/dev/null
 until_ok prints '^cache ' call server worker cache
 until_ok works
@@ -91,14 +93,18 @@ say "the proxy of a container reaches a resolver on the host's loopback"
 
 on server-2 sh -ec 'useradd -m -u 1234 -K SUB_UID_COUNT=0 -K SUB_GID_COUNT=0 alice; install -d -o alice /run/user/1234'
 on server-2 systemd-run --quiet --uid alice -E XDG_RUNTIME_DIR=/run/user/1234 podman --storage-driver vfs system service --time 0
-until_ok prints 'user 1234 runs rootless Podman' admin_2 'weft transparent enable --compose blog'
+until_ok fails_with 'user 1234 runs rootless Podman' admin_2 'weft transparent enable --compose blog'
 say "a rootless engine is named"
 
 # This container has the port of its proxy.
 docker server run -d --name clash --stop-signal KILL --network shop_default shop app serve clash 15001 >/dev/null
-admin 'weft transparent enable --container clash' >"$work/enable.log" 2>&1 || true
-for line in 'created a token .* clash' 'The move is undone'; do prints "$line" cat "$work/enable.log"; done
-admin 'weft acl token list; weft catalog services; ls /var/lib/weft-proxy-tokens' | fails grep clash
+enable_clash() { admin 'weft transparent enable --container clash' 2>&1 | tee "$work/enable.log"; }
+fails_with 'The move is undone' enable_clash
+prints 'created a token .* clash' cat "$work/enable.log"
+for listing in 'weft acl token list' 'weft catalog services' 'ls /var/lib/weft-proxy-tokens'; do
+    prints api admin "$listing"
+    prints_no clash admin "$listing"
+done
 until_ok works
 say "a later enable that fails leaves neither its token nor its instance"
 
@@ -112,11 +118,12 @@ for action in start reload restart; do
     on server nft list table inet host >/dev/null
 done
 until_ok works
-fails call server intruder db:5000
+is_denied call server intruder db:5000
 say "a firewall that was saved with the gate loads while the unit runs"
 
 prints 'Service api on' admin 'weft acl token list'
+prints '^weft-proxy-tokens$' on server ls /var/lib
 admin "$(page disable)" >/dev/null
-fails prints 'Service api on' admin 'weft acl token list' 2>/dev/null
-fails on server test -e /var/lib/weft-proxy-tokens
+prints_no 'Service api on' admin 'weft acl token list'
+prints_no '^weft-proxy-tokens$' on server ls /var/lib
 say "weft transparent disable deletes the tokens"
