@@ -62,7 +62,7 @@ inside systemctl enable --quiet --now weft-proxies
 call() { inside curl -sSf -m 10 127.0.0.1:5000 "$@"; }
 until_ok call
 inside weft intention create --deny web api >/dev/null
-until_ok fails_with 'reset by peer' call --verbose
+until_ok fails_with 'reset by peer|Empty reply' call --verbose
 inside weft intention create --allow --replace web api >/dev/null
 until_ok call
 say "weft-proxies runs both sidecars; intentions deny and allow the call"
