@@ -13,7 +13,12 @@ declare -A number=([server]=10 [app-1]=13 [db-1]=20 [db-2]=21)
 source "$here/../machines.sh"
 
 as_shop() { on app-1 runuser -u shop -- "$@"; }
-sql() { as_shop psql -wqtA 'host=10.80.0.100 port=5000 user=postgres password=secret connect_timeout=20' -c "$1"; }
+database='host=10.80.0.100 port=5000 user=postgres password=secret connect_timeout=20'
+sql() { as_shop psql -wqtA "$database" -c "$1"; }
+# Root belongs to no service.
+stranger() { on app-1 psql -wqtA "$database" -c 'select 1'; }
+# psql cannot read the sidecar's TLS alert.
+needs_tls='invalid response to SSL negotiation'
 # Writes a row, and prints the addresses of HAProxy and of the primary.
 order() { sql 'insert into orders default values returning inet_client_addr(), inet_server_addr()'; }
 replicates_to() { prints "^$1\\|streaming" sql 'select client_addr, state from pg_stat_replication'; }
@@ -61,6 +66,8 @@ for host in db-1 db-2; do
 done
 until_ok sql 'create table orders (id serial)'
 until_ok replicates_to 10.80.0.21
+prints '^1$' stranger
+for port in 5432 8008; do prints "^10.80.0.20/$port" open_ports db-2; done
 firewall_holds
 say "Patroni runs behind HAProxy, keepalived and firewalld, without sidecars"
 
@@ -82,8 +89,8 @@ for edge in 'shop +haproxy' 'haproxy +postgres'; do until_ok prints "$edge" admi
 admin "$(step forget; step strict; step deny)" >/dev/null
 order >>"$work/orders"
 stop_orders
-if grep -vxF '10.80.0.20|10.80.0.20' "$work/orders" | sort | uniq -c | grep . >&2; then exit 1; fi
-fails on app-1 pg_isready -q -h 10.80.0.100 -p 5000
+prints_only '10.80.0.20\|10.80.0.20' cat "$work/orders"
+fails_with "$needs_tls" stranger
 until_ok is_named_primary 10.80.0.20
 say "all $(grep -c '' "$work/orders") writes during the move to strict mode and default deny have succeeded"
 
@@ -99,7 +106,7 @@ until_ok prints '^10.80.0.21\|10.80.0.21$' tail -n 1 "$work/orders"
 stop_orders
 confirmed=$(grep -c '^10\.80' "$work/orders")
 [ "$(sql 'select count(*) from orders')" -ge "$confirmed" ]
-fails on app-1 pg_isready -q -h 10.80.0.100 -p 5000
+fails_with "$needs_tls" stranger
 open_ports server | diff /dev/null -
 say "calls follow the floating address, strangers are refused there, and all $confirmed confirmed writes are stored"
 

@@ -4,13 +4,21 @@
 # usage: test.sh BINARY        needs root. ENVOY=FILE runs the sidecars of db-2 with this Envoy
 set -Eeuo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-packages=nftables,python3,systemd-resolved,libnss-resolve,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel,nats-server
-packages+=,rabbitmq-server,opensmtpd
+packages=nftables,python3,systemd-resolved,libnss-resolve,dnsmasq-base,postgresql,mariadb-server,redis-server,redis-sentinel
+packages+=,nats-server,rabbitmq-server,opensmtpd
 declare -A number=([server]=10 [db-1]=11 [db-2]=12 [app-1]=13)
 # shellcheck source=../machines.sh
 source "$here/../machines.sh"
 
 as_shop() { on app-1 runuser -u shop -- "$@"; }
+stranger() { on server timeout 5 psql -w -h db-1 -U shop postgres; }
+# Only PostgreSQL itself asks for a password.
+stranger_reaches_postgres() { fails_with 'no password supplied' stranger; }
+blog_calls_redis() { on app-1 runuser -u blog -- redis-cli -h db-1 ping; }
+nats_calls_blog() { on app-1 runuser -u nats -- curl -sSfv app-1:8081; }
+denied='reset by peer|Empty reply|Server closed the connection'
+# psql cannot read the sidecar's TLS alert.
+needs_tls='invalid response to SSL negotiation'
 
 prepare "$1"
 cp "$here"/{probe.py,web.py,programs.sh} "$work/base/srv"
@@ -38,6 +46,9 @@ blog: 10.80.0.13
 RESULTS
 works() { as_shop python3 /srv/probe.py once | diff "$work/expected" -; }
 until_ok works
+stranger_reaches_postgres
+prints '^PONG$' blog_calls_redis
+prints '^10.80.0.13$' nats_calls_blog
 files() { for host in db-1 db-2 app-1; do on $host sh -c 'find /etc/postgresql /etc/mysql /etc/rabbitmq /etc/nats* /etc/smtpd.conf /etc/hosts -type f -exec cksum {} +'; done; }
 files >"$work/files"
 say "the stack runs without the mesh"
@@ -52,7 +63,7 @@ admin "echo 'Kind = \"service-defaults\" Name = \"blog\" Protocol = \"http\"' | 
 
 { step services; service nats 4222 6222; } | join db-2 postgres,redis,nats "${ENVOY:+--envoy}"
 until_ok prints '10.80.0.13 +postgres' admin "$(step plain)"
-prints 'postgres .* without TLS' admin "$(step strict | sed s/70s/6s/)" 2>/dev/null
+fails_with 'postgres .* without TLS' admin "$(step strict | sed s/70s/6s/)"
 { service redis 6379 26379; service nats 4222 6222; service shop 8080; service blog 8081; } | join app-1 redis,nats,shop,blog
 { step services; service nats 4222 6222; service mariadb 3306; service rabbitmq 5672; service mail 25; } |
     join db-1 postgres,redis,nats,mariadb,rabbitmq,mail '--owner mail=opensmtpd'
@@ -68,10 +79,9 @@ if grep -vxFf "$work/expected" "$work/results" | sort | uniq -c | grep . >&2; th
 files | diff "$work/files" -
 say "$(grep -c '' "$work/results") logins and requests during the move had their former results; no file has changed"
 
-stranger() { on server timeout 5 psql -w -h db-1 -U shop postgres; }
-fails prints 'password' stranger 2>/dev/null
-fails on app-1 runuser -u blog -- redis-cli -h db-1 ping 2>/dev/null
-fails on app-1 runuser -u nats -- curl -sf app-1:8081
+fails_with "$needs_tls" stranger
+fails_with "$denied" blog_calls_redis
+fails_with "$denied" nats_calls_blog
 prints '^10.80.0.77' as_shop getent hosts intranet.example 2>/dev/null
 by_name() { as_shop env PGPASSWORD=shop psql -wtA -h "$1" -U shop postgres -c 'select inet_client_addr()'; }
 for name in postgres.virtual.consul db-1.node.consul; do until_ok prints '^10.80.0.13' by_name $name; done
@@ -110,18 +120,19 @@ on app-1 touch /srv/restarted
 wait $calling
 say "a restart of the unit fails no call"
 
+in_slice() { on app-1 systemd-run --quiet --wait --pipe --slice blog.slice --uid shop redis-cli -h db-2 ping; }
+prints '^PONG$' in_slice
 on app-1 sed -i '/^service "blog"/s/ }$/ slice = "blog.slice" }/' /etc/weft-transparent.hcl
-in_slice() { on app-1 systemd-run --quiet --wait --pipe --slice blog.slice --uid shop redis-cli -h db-1 ping; }
-until_ok fails in_slice
+until_ok fails_with "$denied" in_slice
 for _ in 1 2 3; do
     on app-1 systemctl stop blog.slice
-    fails in_slice 2>/dev/null
+    fails_with "$denied" in_slice
 done
 say "a slice that starts again has its own identity at once"
 
 on db-1 nft flush ruleset
 until_ok prints 'missing-rules' admin 'weft lint'
-fails prints 'password' stranger 2>/dev/null
+fails_with "$needs_tls" stranger
 say "flushed rules come back"
 
 on server systemctl stop weft
@@ -131,13 +142,16 @@ for host in db-1 app-1; do halt $host; boot $host; done
 for name in postgres.virtual.consul db-1.node.consul db-1; do until_ok prints '^10.80.0.13' by_name $name; done
 touch "$work/booted"
 wait $attempts
-fails grep password "$work/attempts"
+prints '^psql: error' cat "$work/attempts"
+prints_no password cat "$work/attempts"
 say "after a reboot without the server, calls by name work, and none of $(grep -c ^psql "$work/attempts") attempts of a stranger has reached PostgreSQL"
 
 on server systemctl start weft
 until_ok on db-1 systemctl is-active weft
+prints weft on db-1 nft list ruleset
+prints '^weft-proxy$' on db-1 ps -e -o user:32=
 on db-1 weft transparent disable >/dev/null
-[ -z "$(on db-1 nft list ruleset)" ]
-fails on db-1 pgrep -u weft-proxy
-until_ok prints 'password' stranger
+prints_no . on db-1 nft list ruleset
+prints_no '^weft-proxy$' on db-1 ps -e -o user:32=
+until_ok stranger_reaches_postgres
 say "weft transparent disable leaves no rule and no proxy"
