@@ -8,9 +8,11 @@ source "$here/../checks.sh"
 system=$1
 
 chroot "$system" nft 'add table inet other; add set inet other addresses { type ipv4_addr; }'
-for rules in node_without_probes node_dual_stack node_ipv4; do
-    nft -f "$here/../../../k8s/testdata/nftables/$rules.nft" >/dev/null
-done
+load() { nft -f "$here/../../../k8s/testdata/nftables/$1.nft" >/dev/null; }
+load node_without_probes
+load node_dual_stack
+prints 'snat ip6 to' chroot "$system" nft list ruleset
+load node_ipv4
 prints 'snat ip to' chroot "$system" nft list ruleset
-chroot "$system" nft list ruleset | fails grep 'snat ip6 to'
+prints_no 'snat ip6 to' chroot "$system" nft list ruleset
 say "$(nft --version) writes the rules beside a set of $(chroot "$system" nft --version)"
