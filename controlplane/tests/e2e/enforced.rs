@@ -173,7 +173,8 @@ async fn a_deregistered_proxy_is_open_while_it_runs() {
 #[tokio::test]
 async fn a_refusal_is_reported_with_the_proxys_text_and_blocks_no_later_change() {
     for own in [BuiltInProxy::Neither, BuiltInProxy::Both] {
-        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
+        let mut mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
+        mesh.api.envoy.process.expect_complaint("Address already in use");
         let taken = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = taken.local_addr().unwrap().port();
         let paths = json!([{ "Path": "/health", "LocalPathPort": free_port(), "ListenerPort": port }]);

@@ -69,7 +69,7 @@ fn process(head: Parts, body: Bytes) -> Response<Body> {
 
 #[tokio::test]
 async fn envoy_runs_extensions() {
-    let mesh = Plan::of(Protocol::Http).start().await;
+    let mut mesh = Plan::of(Protocol::Http).start().await;
     extend(&mesh, &json!([sets_user("first")])).await;
     let mut client = Http1::to(mesh.upstream);
     until_user(&mut client, Some("first")).await;
@@ -77,6 +77,7 @@ async fn envoy_runs_extensions() {
     until_user(&mut client, Some("second")).await;
 
     // A script with an error does not replace the script that runs.
+    mesh.api.envoy.process.expect_complaint("script load error");
     extend(&mesh, &json!([lua("function envoy_on_request(")])).await;
     until_ok("the proxy reports the error", 3 * SECOND, async || {
         let proxies: Value = mesh.agent.get("/v1/weft/proxies").await;
@@ -105,7 +106,8 @@ async fn envoy_runs_extensions() {
 
 #[tokio::test]
 async fn a_broken_script_fails_requests_once_it_is_required() {
-    let mesh = Plan::of(Protocol::Http).start().await;
+    let mut mesh = Plan::of(Protocol::Http).start().await;
+    mesh.api.envoy.process.expect_complaint("script load error");
     let mut item = lua("function envoy_on_request(");
     for (is_required, status) in [(false, 200), (true, 500)] {
         item["Required"] = json!(is_required);
@@ -133,7 +135,8 @@ const TCP_MODULE: &str = r#"(module
 
 #[tokio::test]
 async fn envoy_runs_a_module_for_tcp_unless_it_is_for_other_versions() {
-    let mesh = Plan::of(Protocol::Tcp).start().await;
+    let mut mesh = Plan::of(Protocol::Tcp).start().await;
+    mesh.api.envoy.process.expect_complaint("Invalid path: /missing");
     let path = mesh.scratch.path().join("tcp.wasm");
     std::fs::write(&path, wat::parse_str(TCP_MODULE).unwrap()).unwrap();
     for (file, versions, is_required, runs) in [

@@ -76,7 +76,8 @@ async fn a_disconnected_proxy_is_removed_from_the_list() {
 #[tokio::test]
 async fn a_nack_is_listed_with_its_reason_and_affects_no_other_resource() {
     for own in [BuiltInProxy::Neither, BuiltInProxy::Caller] {
-        let mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
+        let mut mesh = Plan::of(Protocol::Http).with_built_in(own).start().await;
+        mesh.web.process.expect_complaint("Address already in use");
         rejects_a_port_in_use(&mesh).await;
     }
 }

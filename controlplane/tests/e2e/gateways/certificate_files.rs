@@ -196,7 +196,9 @@ async fn an_envoy_with_a_printed_bootstrap_loses_only_the_site_of_a_wrong_key() 
     let bootstrap = scratch.path().join("bootstrap.json");
     fs::write(&bootstrap, envoy_bootstrap(&flags).await).unwrap();
     let mut command = Command::new(envoy_binary());
-    let _envoy = Process::start("envoy", command.arg("--config-path").arg(bootstrap).args(SMALL_ENVOY), scratch.path());
+    let mut envoy =
+        Process::start("envoy", command.arg("--config-path").arg(bootstrap).args(SMALL_ENVOY), scratch.path());
+    envoy.expect_complaint("tls.v3.Secret rejected");
 
     until_served(ports, "a", &authority).await;
     until_served(ports, "d", &authority).await;

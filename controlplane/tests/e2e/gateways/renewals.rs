@@ -54,7 +54,8 @@ async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: P
         certificates.push(site(&scratch, &agent, &first, name).await);
     }
     let ports = listeners(&agent, &certificates).await;
-    let gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    let mut gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+    gateway.process.expect_complaint("OCSP response is required");
     until_served(ports, "half", &first).await;
 
     // The relay of an Envoy comes back, and finds the files again.

@@ -188,7 +188,7 @@ async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKi
     };
     register("ingress-gateway", "front", json!({})).await;
     register("api-gateway", "edge", json!({ "max_request_headers_kb": 8 })).await;
-    let _proxies = tokio::join!(
+    let (mut gateways, _sidecars) = tokio::join!(
         join_all(
             [("ingress", "front"), ("api", "edge")]
                 .map(|(kind, id)| proxy.registered_gateway(&scratch, &agent, kind, id))
@@ -245,6 +245,7 @@ async fn gateways_enforce_their_own_settings(proxy: ProxyKind, sidecars: ProxyKi
     assert!(tcp(no_stream).await.is_err());
 
     // A missing file of keys is reported, and affects no route without a JWT.
+    gateways[1].process.expect_complaint("missing.json");
     let missing = json!({ "Local": { "Filename": scratch.path().join("missing.json") } });
     agent.write_config(&entry("jwt-provider", "users", json!({ "JSONWebKeySet": missing }))).await;
     expect_notice(&agent, "missing.json").await;

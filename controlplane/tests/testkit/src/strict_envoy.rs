@@ -7,7 +7,10 @@ use serde_json::Value;
 
 use super::{Scratch, envoy_binary};
 
-/// The texts with which Envoy logs, at the level `warning` or above:
+/// The levels of complaints. Their form tells Envoy's lines from those of an agent that quotes them.
+const LEVELS: [&str; 3] = ["][warning][", "][error][", "][critical]["];
+
+/// The texts with which Envoy logs:
 const COMPLAINTS: [&str; 4] = [
     // a field that this version does not have, in a resource from xDS. In the bootstrap, it ends Envoy;
     "Unknown field: ",
@@ -18,16 +21,18 @@ const COMPLAINTS: [&str; 4] = [
     " rejected: ",
 ];
 
-/// Consul's key `envoy_tracing_json` is defined as the value of this deprecated field.
-const BOOTSTRAP_TRACING: &str = "'envoy.config.bootstrap.v3.Bootstrap.tracing'";
+/// The deprecated fields that have no replacement.
+const NEEDED: [&str; 2] = [
+    // Consul's key `envoy_tracing_json` is defined as the value of this field.
+    "'envoy.config.bootstrap.v3.Bootstrap.tracing'",
+    // No other principal follows the PROXY protocol and ignores `x-forwarded-for`.
+    "'envoy.config.rbac.v3.Principal.source_ip'",
+];
 
 /// The lines in which Envoy reports an unknown or deprecated field, an unknown runtime guard, or a rejected resource.
 pub fn envoy_complaints(log: &str) -> Vec<&str> {
-    let is_of_envoy =
-        |line: &str| ["][warning][", "][error][", "][critical]["].iter().any(|level| line.contains(level));
-    let is_complaint = |line: &str| COMPLAINTS.iter().any(|text| line.contains(text));
-
-    log.lines().filter(|line| is_of_envoy(line) && is_complaint(line) && !line.contains(BOOTSTRAP_TRACING)).collect()
+    let has_any = |line: &str, texts: &[&str]| texts.iter().any(|text| line.contains(text));
+    log.lines().filter(|line| has_any(line, &LEVELS) && has_any(line, &COMPLAINTS) && !has_any(line, &NEEDED)).collect()
 }
 
 /// Lets Envoy validate a bootstrap configuration.
