@@ -86,9 +86,12 @@ esac
 holds west west "the link"
 
 # East has no token that manages the primary.
-fails grep -qF "$(token west bootstrap | base64)" <(east get secrets -A -o yaml)
-prints 'ACL not found' with_token west "$(token east bootstrap)" acl token list
-prints 'Permission denied' with_token west "$(token east controller)" acl token list
+management=$(token west bootstrap | base64)
+prints "$management" west get secrets -A -o yaml
+prints_no "$management" east get secrets -A -o yaml
+with_token west "$(token west bootstrap)" acl token list >/dev/null
+fails_with 'ACL not found' with_token west "$(token east bootstrap)" acl token list
+fails_with 'Permission denied' with_token west "$(token east controller)" acl token list
 until_ok prints 'kubernetes-viewer' weft acl token list --context east
 
 # A link that cannot work changes nothing.
@@ -113,6 +116,7 @@ until_ok is_known ledger
 until_ok prints '^east$' operator call
 until_ok prints '^west$' from east envoy api-dc1
 prints '^other$' from west envoy other-east
+until_ok prints '^web$' from west other web-east
 prints 'denied' from west envoy web-east
 for cluster in west east; do $cluster -n shop wait --for condition=Synced serviceintentions/web; done
 
@@ -126,21 +130,25 @@ operator start
 holds west west "the return"
 until_ok operator check
 
+until_ok weft k8s check --context east --no-probes
 west -n weft scale statefulset weft-server --replicas 0
-until_ok prints 'fail +the links to other datacenters work' weft k8s check --context east --no-probes
-fails weft k8s check --context east --no-probes >/dev/null
+until_ok fails_with 'fail +the links to other datacenters work' weft k8s check --context east --no-probes
 east -n shop rollout restart deployment other
 east -n shop rollout status deployment other --timeout 2m
 west -n weft scale statefulset weft-server --replicas 1
 until_ok operator check
 
 for cluster in west east; do $cluster -n weft scale deployment weft-mesh-gateway --replicas 0; done
-for cluster in west east; do until_ok prints 'fail +the links' weft k8s check --context $cluster --no-probes; done
+for cluster in west east; do until_ok fails_with 'fail +the links' weft k8s check --context $cluster --no-probes; done
 for cluster in west east; do $cluster -n weft scale deployment weft-mesh-gateway --replicas 2; done
 until_ok operator check
 
 # The test calls of the link have left no errors behind.
 weft stat --context west --datacenter east
+
+for cluster in west east; do prints '^shop ' $cluster get services -A -l weft.internal/remote; done
+with_token west "$(token east controller)" acl token read --self >/dev/null
+with_token east "$(token west bootstrap)" acl token read --self >/dev/null
 
 # The detachment works from either side.
 [ "$1" = running ] && side=west || side=east
@@ -148,10 +156,11 @@ step undo | sed "s/detach east --context west/detach east --context $side/" | ba
 for cluster in west east; do
     holds $cluster $cluster "the detachment"
     prints 'No resources' $cluster get services -A -l weft.internal/remote
+    until_ok prints '^web$' from $cluster other web
     prints denied from $cluster envoy web
 done
-prints 'ACL not found' with_token west "$(token east controller)" acl token read --self
-prints 'ACL not found' with_token east "$(token west bootstrap)" acl token read --self
+fails_with 'ACL not found' with_token west "$(token east controller)" acl token read --self
+fails_with 'ACL not found' with_token east "$(token west bootstrap)" acl token read --self
 until_ok operator check
 
 # The clusters link again as with GitOps, and in the other direction.

@@ -4,7 +4,8 @@
 #        node.sh stop NUMBER               as a power failure does
 #        node.sh enter NUMBER COMMAND...
 # Node 1 has the network of the control plane, and routes for the others. Node N is behind its link node-N, at 10.0.N.2.
-set -euo pipefail
+set -Eeuo pipefail
+source "$(dirname "$0")/../checks.sh"
 action=${1:?expected start, stop or enter} number=${2:?expected the number of a node}
 work=/run/cluster name=node-$number
 disk=$work/$name
@@ -67,7 +68,7 @@ boot() {
     done
     for directory in cni cni-bin; do mount --bind "$disk/$directory" $work/$directory; done
     containerd --config $work/containerd.toml >>"/var/log/containerd-$number.log" 2>&1 &
-    timeout 60 bash -c 'until ctr version; do sleep 0.2; done' >/dev/null 2>&1
+    until_ok ctr version
     if [ ! -e "$disk/has-images" ]; then
         for image in "$work"/images/*.tar ${IMAGES:+"$IMAGES"/*.tar}; do ctr --namespace k8s.io images import "$image"; done
         touch "$disk/has-images"
@@ -75,7 +76,7 @@ boot() {
     addresses=$(by_family "10.0.$number.2" "fd00:0:$number::2")
     [ "$number" != 1 ] || addresses=$(by_family 10.0.0.1 fd00::1)
     kubelet --kubeconfig "$KUBECONFIG" --config $work/kubelet.yaml --node-ip "$addresses" >>"/var/log/kubelet-$number.log" 2>&1 &
-    timeout 60 bash -c "until kubectl get node $name; do sleep 0.2; done" >/dev/null 2>&1
+    until_ok kubectl get node "$name"
     # With masquerading, the replies of a pod pass the node also if the module br_netfilter is not loaded.
     kube-proxy --kubeconfig "$KUBECONFIG" --proxy-mode nftables --cluster-cidr "$(by_family 10.244.0.0/16 fd00:244::/32)" \
         --oom-score-adj 0 --conntrack-max-per-core 0 --masquerade-all >>"/var/log/kube-proxy-$number.log" 2>&1 &
