@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::json;
-use weft_testkit::{Process, SECOND, Scratch, binary, in_own_network, until};
+use weft_testkit::{Host, Process, SECOND, Scratch, binary, in_own_network, until};
 
 struct Node {
     scratch: Scratch,
@@ -41,11 +41,9 @@ impl Node {
         self.scratch.path().join(name)
     }
 
-    /// Runs a script that has to succeed, and returns its output.
+    /// Runs a script that has to succeed in the node's folder, and returns its output.
     fn sh(&self, script: &str) -> String {
-        let output = Command::new("sh").args(["-ec", script]).current_dir(self.scratch.path()).output().unwrap();
-        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).unwrap()
+        Host::OWN.sh(&format!("cd {:?}; {script}", self.scratch.path()))
     }
 
     fn ocicni(&self, operation: &str) -> String {
@@ -133,7 +131,9 @@ async fn cri_o_deletes_pods_without_the_cni_agent() {
     node.delete("late");
 
     node.sh("mount --bind -o ro bin bin");
-    assert!(!node.agent().exit().await.success());
+    let mut refused = node.agent();
+    assert!(!refused.exit().await.success());
+    assert!(refused.log().contains("Read-only file system"), "{}", refused.log());
     assert_eq!(node.config(), original);
     node.delete("read-only");
     node.sh("umount bin");
@@ -186,7 +186,7 @@ async fn the_cni_agent_installs_only_what_works_and_its_plugin_needs_no_other_fi
     let add =
         r#"echo '{"prevResult":{"cniVersion":"1.0.0"}}' | CNI_COMMAND=ADD CNI_ARGS=K8S_POD_UID=a chroot bin /weft-cni"#;
     assert_eq!(node.sh(add), "{\"cniVersion\":\"1.0.0\"}\n");
-    let refusal = node.sh(&format!("mkdir bin/weft-cni.pods; touch bin/weft-cni.pods/a; ! {add}"));
-    assert!(refusal.contains("\"code\":11"), "{refusal}");
+    node.sh("mkdir bin/weft-cni.pods; touch bin/weft-cni.pods/a");
+    Host::OWN.fails_with(&format!("cd {:?}; {add}", node.scratch.path()), "\"code\":11").await;
     node.sh("umount --lazy netns");
 }

@@ -11,10 +11,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 use weft_testkit::{
-    Agent, Backend, BuiltInProxy, SECOND, Scratch, Sidecar, Storage, free_port, in_own_network, run, until_ok,
+    Agent, Backend, BuiltInProxy, Host, SECOND, Scratch, Sidecar, Storage, free_port, in_own_network, run, until_ok,
 };
-
-use crate::transparent::sh;
 
 /// The connections from this address are redirected.
 const APPLICATION: &str = "10.77.0.1";
@@ -132,11 +130,11 @@ impl Mesh {
 
 /// Calls all services but the last two aliases of `api`. Returns the first connection to `db`.
 async fn first_calls(own: BuiltInProxy) -> (Mesh, TcpStream) {
-    sh("ip route add local 10.0.0.0/8 dev lo");
-    sh("ip route add local 240.88.0.0/16 dev lo");
-    sh("nft add table ip test");
-    sh("nft add chain ip test out { type nat hook output priority 0 ; }");
-    sh(&format!("nft add rule ip test out ip saddr {APPLICATION} tcp dport 80 redirect to :15001"));
+    Host::OWN.sh("ip route add local 10.0.0.0/8 dev lo");
+    Host::OWN.sh("ip route add local 240.88.0.0/16 dev lo");
+    Host::OWN.sh("nft add table ip test");
+    Host::OWN.sh("nft add chain ip test out '{ type nat hook output priority 0; }'");
+    Host::OWN.sh(&format!("nft add rule ip test out ip saddr {APPLICATION} tcp dport 80 redirect to :15001"));
     let scratch = Scratch::new();
     let backend = Backend::http("api").await;
     let db_port = free_port();

@@ -6,13 +6,11 @@
 //! curl ─> nftables ─> sidecar of web ───────> sidecar of api ─> application
 //! ```
 
-use std::process::{Command, Stdio};
-
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use weft_testkit::{
-    Agent, Backend, BuiltInProxy, Process, ProxyKind, SECOND, Scratch, binary, free_port, in_own_network, run,
+    Agent, Backend, BuiltInProxy, CLOSED, Host, ProxyKind, SECOND, Scratch, binary, free_port, in_own_network, run,
     test_name, until_ok,
 };
 
@@ -20,22 +18,10 @@ const HERE: &str = "10.77.0.1";
 const THERE: &str = "10.77.0.2";
 
 /// The user that calls others. The sidecar runs as the user of the test.
-const APPLICATION: u32 = 65_534;
+const APPLICATION: Host = Host::OWN.as_user(65_534);
 
 /// Set for the process of this test program that is the application in the other namespace.
 const IS_APPLICATION: &str = "WEFT_TEST_APPLICATION";
-
-fn command(line: &str) -> Command {
-    let mut words = line.split_whitespace();
-    let mut command = Command::new(words.next().unwrap());
-    command.args(words);
-    command
-}
-
-pub(crate) fn sh(line: &str) {
-    let ended = command(line).output().unwrap();
-    assert!(ended.status.success(), "{line}: {}", String::from_utf8_lossy(&ended.stderr));
-}
 
 async fn in_a_namespace(own: BuiltInProxy, uses_tproxy: bool) {
     if std::env::var_os(IS_APPLICATION).is_some() {
@@ -100,44 +86,12 @@ async fn outside() -> u16 {
     port
 }
 
-/// Calls a URL with options of curl as the application, and waits for this answer; an empty one: the call fails.
-async fn until_answered(url: &str, wanted: &str) {
-    until_ok(&format!("{url} answers {wanted:?}"), 5 * SECOND, async || {
-        let mut curl = command("setpriv --clear-groups --reuid");
-        curl.arg(APPLICATION.to_string())
-            .args(["curl", "-sS", "--max-time", "5"])
-            .args(url.split(' '))
-            .stdin(Stdio::null());
-        let ended = tokio::task::spawn_blocking(move || curl.output().unwrap()).await.unwrap();
-        let text = String::from_utf8_lossy(&ended.stdout);
-        if text == wanted { Ok(()) } else { Err(format!("{text:?} {}", String::from_utf8_lossy(&ended.stderr))) }
-    })
-    .await;
-}
-
 /// Redirects the connections of its network namespace.
 async fn virtual_addresses_lead_to_services(own: BuiltInProxy, uses_tproxy: bool) {
     let scratch = Scratch::new();
-    let other = Process::start("namespace", &mut command("unshare --net sleep 600"), scratch.path());
-    let namespace = format!("/proc/{}/ns/net", other.id());
-    until_ok("the other namespace exists", SECOND, async || {
-        let link = |path: &str| std::fs::read_link(path).map_err(|error| error.to_string());
-        if link(&namespace)? == link("/proc/self/ns/net")? { Err("not yet".to_owned()) } else { Ok(()) }
-    })
-    .await;
-    let there = format!("nsenter --net={namespace}");
-    for line in [
-        "ip link add here type veth peer name there".to_owned(),
-        format!("ip link set there netns {}", other.id()),
-        format!("ip addr add {HERE}/24 dev here"),
-        "ip link set here up".to_owned(),
-        format!("{there} ip link set lo up"),
-        format!("{there} ip addr add {THERE}/24 dev there"),
-        format!("{there} ip link set there up"),
-        format!("ip route add default via {THERE}"),
-    ] {
-        sh(&line);
-    }
+    let there = Host::OWN.neighbour(77);
+    let namespace = there.netns();
+    Host::OWN.sh(&format!("ip route add default via {THERE}"));
     let agent = Agent::dev(&scratch).await;
     let xds = agent.get("/v1/agent/self").await["DebugConfig"]["GRPCPort"].as_u64().unwrap() as u16;
     publish(agent.http_port).await;
@@ -145,10 +99,9 @@ async fn virtual_addresses_lead_to_services(own: BuiltInProxy, uses_tproxy: bool
 
     // The service, which can be called by its own address too.
     let ports = scratch.path().join("ports");
-    let mut application = command(&there);
-    application.arg(std::env::current_exe().unwrap()).args(["--exact", &test_name()]);
-    application.env(IS_APPLICATION, "1").env("WEFT_PORTS", &ports);
-    let _application = Process::start("application", &mut application, scratch.path());
+    let tests = std::env::current_exe().unwrap();
+    let line = format!("env {IS_APPLICATION}=1 WEFT_PORTS={ports:?} {tests:?} --exact {}", test_name());
+    let _application = there.start("application", &line, scratch.path());
     let (ports, _) = until_ok("the application listens", SECOND, async || {
         let text = std::fs::read(&ports).map_err(|error| error.to_string())?;
         serde_json::from_slice::<Value>(&text).map_err(|error| error.to_string())
@@ -166,11 +119,9 @@ async fn virtual_addresses_lead_to_services(own: BuiltInProxy, uses_tproxy: bool
                 "Ports": [{ "Name": "admin", "Port": free_port() }], "Checks": [{ "TTL": "1h", "Status": "passing" }] } },
         }))
         .await;
-    let addresses = [format!("{HERE}:{}", agent.http_port), format!("{HERE}:{xds}")];
-    let mut sidecar = command(&there);
-    sidecar.arg(binary()).args(["connect", "proxy", "--sidecar-for", "api", "--state-dir", ""]);
-    sidecar.args(["--http-addr", &addresses[0], "--grpc-addr", &addresses[1]]);
-    let _sidecar = Process::start("sidecar-api", &mut sidecar, scratch.path());
+    let addresses = format!("--http-addr {HERE}:{} --grpc-addr {HERE}:{xds}", agent.http_port);
+    let line = format!("{:?} connect proxy --sidecar-for api --state-dir= {addresses}", binary());
+    let _sidecar = there.start("sidecar-api", &line, scratch.path());
     until_ok("the sidecar of api listens", 5 * SECOND, async || {
         TcpStream::connect(format!("{THERE}:{listener}")).await.map(drop).map_err(|error| error.to_string())
     })
@@ -199,42 +150,43 @@ async fn virtual_addresses_lead_to_services(own: BuiltInProxy, uses_tproxy: bool
     let instances = agent.get("/v1/health/connect/api").await;
     let virtual_ip =
         instances[0]["Service"]["TaggedAddresses"]["consul-virtual"]["Address"].as_str().unwrap().to_owned();
-    until_answered(&format!("http://{virtual_ip}/x"), "api GET /x").await;
-    until_answered(&format!("http://{virtual_ip}:{}/", ports[1]), "admin GET /").await;
-    until_answered(&format!("http://{THERE}:{}/direct", ports[0]), "api GET /direct").await;
+    APPLICATION.until_curl(&format!("http://{virtual_ip}/x"), "api GET /x").await;
+    APPLICATION.until_curl(&format!("http://{virtual_ip}:{}/", ports[1]), "admin GET /").await;
+    APPLICATION.until_curl(&format!("http://{THERE}:{}/direct", ports[0]), "api GET /direct").await;
     let outside = format!("http://{HERE}:{}/", outside().await);
-    until_answered(&outside, "outside").await;
+    APPLICATION.until_curl(&outside, "outside").await;
 
     agent.intend("web", "api", "deny").await;
     until_reported(&agent, &format!("http://{virtual_ip}/"), ("http", "RBAC: access denied")).await;
     let revision = &agent.get("/v1/config/service-intentions/api").await["ModifyIndex"];
-    until_answered(
-        &format!("-o /dev/null -w %header{{x-weft-rule}} http://{virtual_ip}/"),
-        &format!("web~api@{revision}"),
-    )
-    .await;
-    until_reported(&agent, &format!("http://{THERE}:{}/", ports[0]), ("tcp", "")).await;
-    until_answered(&outside, "outside").await;
+    APPLICATION
+        .until_curl(
+            &format!("-o /dev/null -w %header{{x-weft-rule}} http://{virtual_ip}/"),
+            &format!("web~api@{revision}"),
+        )
+        .await;
+    until_reported(&agent, &format!("http://{THERE}:{}/", ports[0]), ("tcp", CLOSED)).await;
+    APPLICATION.until_curl(&outside, "outside").await;
     // An assigned address does not lead around the intention.
     let assign = async |addresses: &[&str]| {
         agent.put("/v1/internal/service-virtual-ip", &json!({ "Service": "api", "ManualVIPs": addresses })).await
     };
     assign(&[HERE]).await;
-    until_answered(&outside, "RBAC: access denied").await;
+    APPLICATION.until_curl(&outside, "RBAC: access denied").await;
     assign(&[]).await;
-    until_answered(&outside, "outside").await;
+    APPLICATION.until_curl(&outside, "outside").await;
     let only = json!({ "Kind": "mesh", "TransparentProxy": { "MeshDestinationsOnly": true } });
     agent.write_config(&only).await;
-    until_answered(&outside, "").await;
+    APPLICATION.until_curl(&outside, CLOSED).await;
     let config = json!({ "transparent_destinations": "all" });
     agent.write_config(&json!({ "Kind": "proxy-defaults", "Name": "global", "Config": config })).await;
-    until_reported(&agent, &format!("http://{virtual_ip}/"), ("tcp", "")).await;
+    until_reported(&agent, &format!("http://{virtual_ip}/"), ("tcp", CLOSED)).await;
 }
 
 /// Calls `api` until the latest refusal is one of the caller's own sidecar.
 async fn until_reported(agent: &Agent, url: &str, (protocol, answer): (&str, &str)) {
     until_ok(&format!("the refusal of {url} is reported"), 5 * SECOND, async || {
-        until_answered(url, answer).await;
+        APPLICATION.until_curl(url, answer).await;
         let latest = &agent.get("/v1/weft/refusals").await["Recent"][0];
         let found = ["From", "To", "Rule", "Proxy", "Protocol"].map(|field| latest[field].as_str().unwrap_or_default());
         if found == ["web", "api", "web~api", "web-sidecar-proxy", protocol] { Ok(()) } else { Err(latest.to_string()) }
@@ -257,9 +209,7 @@ async fn destinations_pass_a_gateway(own: BuiltInProxy) {
     if !in_own_network() {
         return;
     }
-    sh("ip link add here type veth peer name there");
-    sh(&format!("ip addr add {HERE}/24 dev here"));
-    sh("ip link set here up");
+    Host::OWN.neighbour(77);
     let scratch = Scratch::new();
     let by_ip = outside().await;
     let by_host = Backend::http("host").await;
@@ -268,12 +218,12 @@ async fn destinations_pass_a_gateway(own: BuiltInProxy) {
     let issued = rcgen::generate_simple_self_signed(["localhost".into()]).unwrap();
     std::fs::write(&pem, issued.cert.pem() + &issued.signing_key.serialize_pem()).unwrap();
     std::fs::write(scratch.path().join("page"), "secure").unwrap();
-    let mut server = command(&format!("openssl s_server -quiet -WWW -cert pem -accept 127.0.0.1:{by_tls}"));
-    let _server = Process::start("tls", server.current_dir(scratch.path()), scratch.path());
+    let line = format!("env -C {:?} openssl s_server -quiet -WWW -cert pem -accept 127.0.0.1:{by_tls}", scratch.path());
+    let _server = Host::OWN.start("tls", &line, scratch.path());
 
     let agent = Agent::dev(&scratch).await;
     let cases = [
-        ("by-ip", "tcp", HERE, by_ip, format!("http://{HERE}:{by_ip}/"), ["outside", ""]),
+        ("by-ip", "tcp", HERE, by_ip, format!("http://{HERE}:{by_ip}/"), ["outside", CLOSED]),
         (
             "by-host",
             "http",
@@ -288,7 +238,7 @@ async fn destinations_pass_a_gateway(own: BuiltInProxy) {
             "localhost",
             by_tls,
             format!("-k --connect-to ::{THERE}: https://localhost:{by_tls}/page"),
-            ["secure", ""],
+            ["secure", CLOSED],
         ),
     ];
     for (name, protocol, address, port, ..) in &cases {
@@ -314,15 +264,15 @@ async fn destinations_pass_a_gateway(own: BuiltInProxy) {
         format!("connect redirect-traffic --proxy-id web-sidecar-proxy --proxy-uid 0 --http-addr {}", agent.address());
     assert_eq!(run(&Vec::from_iter(flags.split(' '))).await.code, 0);
     for (name, .., url, [allowed, denied]) in &cases {
-        until_answered(url, allowed).await;
+        APPLICATION.until_curl(url, allowed).await;
         agent.intend("web", name, "deny").await;
-        until_answered(url, denied).await;
+        APPLICATION.until_curl(url, denied).await;
         agent.put("/v1/config?for=1h", &json!({"Kind": "grant", "Name": "a", "From": "web", "To": name})).await;
-        until_answered(url, allowed).await;
+        APPLICATION.until_curl(url, allowed).await;
         agent.delete(&format!("/v1/config/grant/{name}.a")).await;
-        until_answered(url, denied).await;
+        APPLICATION.until_curl(url, denied).await;
     }
-    until_answered(&format!("http://{HERE}:{}/", outside().await), "outside").await;
+    APPLICATION.until_curl(&format!("http://{HERE}:{}/", outside().await), "outside").await;
     until_ok("the edges have the names of the destinations", 10 * SECOND, async || {
         let edges = agent.get("/v1/weft/edges?from=web").await["Edges"].to_string();
         if edges.contains(&format!(r#""To":"{}""#, cases[0].0)) && !edges.contains("destination-") {

@@ -1,14 +1,9 @@
 //! A transparent proxy calls the address of an instance in another datacenter, as after a lookup of `api.service.dc2.consul`.
 
 use serde_json::json;
-use tokio::process::Command;
-use weft_testkit::{Backend, Federation, Protocol, ProxyKind, SECOND, free_port, in_own_network, until_ok};
+use weft_testkit::{Backend, Federation, Host, Protocol, ProxyKind, SECOND, free_port, in_own_network, until_ok};
 
-async fn output(line: &str) -> Result<String, String> {
-    let ended = Command::new("sh").args(["-ec", line]).output().await.unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    if ended.status.success() { Ok(text(ended.stdout)) } else { Err(text(ended.stderr)) }
-}
+const APPLICATION: Host = Host::OWN.as_user(65_534);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_dialed_instance_answers_with_and_without_gateways() {
@@ -22,7 +17,7 @@ async fn the_dialed_instance_answers_with_and_without_gateways() {
     // The applications listen on the loopback address, so only their sidecars can deliver a call.
     let mut instances = Vec::new();
     for (id, address, proxy) in [("one", "10.77.0.1", ProxyKind::Own), ("two", "10.77.0.2", ProxyKind::Envoy)] {
-        output(&format!("ip address add {address}/32 dev lo")).await.unwrap();
+        Host::OWN.sh(&format!("ip address add {address}/32 dev lo"));
         let backend = Backend::http(id).await;
         let settings = json!({"Mode": "transparent", "TransparentProxy": {"OutboundListenerPort": free_port()}});
         let sidecar = json!({"SidecarService": {"Port": free_port(), "Proxy": settings}});
@@ -47,13 +42,11 @@ async fn the_dialed_instance_answers_with_and_without_gateways() {
         assert_eq!(code, 0, "{text}");
 
         for (id, address, backend) in &instances {
-            let curl = format!(
-                "setpriv --clear-groups --reuid 65534 curl -fsS --noproxy '*' -m 5 http://{address}:{}/",
-                backend.port
-            );
-            until_ok("the instance answers", 30 * SECOND, async || output(&curl).await).await;
+            let url = format!("http://{address}:{}/", backend.port);
+            let call = async || APPLICATION.run(&format!("curl -fsS --noproxy '*' -m 5 {url}")).await;
+            until_ok("the instance answers", 30 * SECOND, call).await;
             for _ in 0..5 {
-                assert_eq!(output(&curl).await.unwrap(), format!("{id} GET /"));
+                assert_eq!(APPLICATION.curl(&url).await, format!("{id} GET /"));
             }
         }
     }

@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use weft_testkit::{Process, SECOND, Scratch, binary, in_own_network, seeded, until};
+use weft_testkit::{Host, Process, SECOND, Scratch, binary, in_own_network, seeded, until};
 
 use draw::AgentFile;
 
@@ -99,7 +99,7 @@ async fn check_consul(file: &AgentFile, consul: &Path, parent: &Path) -> bool {
 
 /// Adds [`ADDRESS`] to the network namespace, and returns a directory with certificates for two domains.
 fn prepare_machine() -> Scratch {
-    assert!(Command::new("ip").args(["address", "add", ADDRESS, "dev", "lo"]).status().unwrap().success());
+    Host::OWN.sh(&format!("ip address add {ADDRESS} dev lo"));
     let scratch = Scratch::new();
     for domain in ["consul", "lab"] {
         for command in ["ca create", "cert create --server", "cert create --client"] {

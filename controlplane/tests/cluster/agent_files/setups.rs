@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::process::Command;
 
 use serde_json::{Value, json};
-use weft_testkit::{Cluster, Scratch, Server, Setup, binary, in_own_network};
+use weft_testkit::{Cluster, Host, Scratch, Server, Setup, binary, in_own_network};
 
 use super::{ADDRESS, home_with, prepare_machine, start, stranger, succeed, weft};
 
@@ -77,9 +76,7 @@ async fn a_server_starts_without_a_default_route_and_with_its_log_in_the_data_di
     if !in_own_network() {
         return;
     }
-    for command in ["link add eth0 type veth peer name eth1", "address add 10.9.9.9/24 dev eth0", "link set eth0 up"] {
-        assert!(Command::new("ip").args(command.split(' ')).status().unwrap().success(), "{command}");
-    }
+    Host::OWN.neighbour(77);
 
     let scratch = Scratch::new();
     let settings = json!({
@@ -87,7 +84,7 @@ async fn a_server_starts_without_a_default_route_and_with_its_log_in_the_data_di
     });
     let home = home_with(&settings.to_string(), scratch.path());
     let agent = start(&binary(), home.path()).await;
-    assert!(agent.log().contains("Cluster Addr: 10.9.9.9:8300"));
+    assert!(agent.log().contains("Cluster Addr: 10.77.0.1:8300"));
 }
 
 #[tokio::test]

@@ -1,31 +1,22 @@
 //! Transparent proxies call another datacenter, a peer and a linked service by the addresses that DNS gives.
 
 use serde_json::json;
-use tokio::process::Command;
-use weft_testkit::{Backend, Cluster, Federation, Protocol, ProxyKind, Sidecar, free_port, in_own_network, until_ok};
+use weft_testkit::{
+    Backend, Cluster, Federation, Host, Protocol, ProxyKind, Sidecar, free_port, in_own_network, until_ok,
+};
 
 use super::calls::{configure, envoy, gateway, register};
 use super::catalog::dig;
 use super::routes::terminating;
 use super::{WAIT, export, independent, peer, put, until_ready, weft};
 
-async fn output(line: &str) -> Result<String, String> {
-    let mut words = line.split(' ');
-    let ended = Command::new(words.next().unwrap()).args(words).output().await.unwrap();
-    let text = |bytes| String::from_utf8(bytes).unwrap();
-    if ended.status.success() { Ok(text(ended.stdout)) } else { Err(text(ended.stderr)) }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn virtual_addresses_lead_across_borders() {
     if !in_own_network() {
         return;
     }
-    let network =
-        ["link add v0 type veth peer name v1", "addr add 10.77.0.1/24 dev v0", "link set v0 up", "link set v1 up"];
-    for line in network.into_iter().chain(["route add default via 10.77.0.2"]) {
-        output(&format!("ip {line}")).await.unwrap();
-    }
+    Host::OWN.neighbour(77);
+    Host::OWN.sh("ip route add default via 10.77.0.2");
     let federation = Federation::new().await;
     let mut cluster = Cluster::start(0);
     cluster.add(independent(cluster.alone(1), "default_intention_policy = \"allow\"").await);
@@ -62,8 +53,7 @@ async fn virtual_addresses_lead_across_borders() {
     let expect = async |name: &str, wanted: &str| {
         until_ok(&format!("{name} leads to {wanted}"), WAIT, async || {
             let address = dig(here, &format!("{name}.consul"), "A").await;
-            let curl = "setpriv --clear-groups --reuid 65534 curl -sS --noproxy * --max-time 2";
-            let answer = output(&format!("{curl} http://{address}/")).await?;
+            let answer = Host::OWN.as_user(65_534).curl(&format!("--max-time 2 http://{address}/")).await;
             if answer == format!("{wanted} GET /") { Ok(()) } else { Err(answer) }
         })
         .await;

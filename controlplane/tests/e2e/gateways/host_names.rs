@@ -1,12 +1,11 @@
 //! A terminating gateway with the built-in proxy follows the addresses of a host name.
 
 use std::fs;
-use std::process::Command;
 
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
-use weft_testkit::{Agent, ProxyKind, Scratch, caller, free_port, in_own_network};
+use weft_testkit::{Agent, Host, ProxyKind, Scratch, caller, free_port, in_own_network};
 
 use super::Client;
 
@@ -40,7 +39,7 @@ async fn requests_move_to_the_new_address_of_a_name_although_connections_stay_op
     let scratch = Scratch::new();
     let hosts = scratch.path().join("hosts");
     fs::write(&hosts, "127.0.0.2 bank.test\n").unwrap();
-    assert!(Command::new("mount").arg("--bind").arg(&hosts).arg("/etc/hosts").status().unwrap().success());
+    Host::OWN.sh(&format!("mount --bind {hosts:?} /etc/hosts"));
     let agent = Agent::dev(&scratch).await;
     let port = free_port();
     let service = json!({ "Service": "bank", "Port": telling_its_address().await });

@@ -7,15 +7,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use futures::future::join_all;
 use serde_json::json;
-use weft_testkit::{Agent, Process, SECOND, Scratch, binary, envoy_binary, until, until_ok};
+use weft_testkit::{Agent, Host, Process, SECOND, Scratch, binary, envoy_binary, envoy_complaints, until, until_ok};
 
 use super::drawn::Drawn;
-use crate::transparent::sh;
-use crate::transparent_machine::{command, neighbour, output};
 
 /// The name, the user, the port and the sidecar's port of each service of the machine.
 pub(crate) const SERVICES: [(&str, u32, u16, u16); 2] = [("db", 2001, 5000, 21000), ("api", 2002, 8080, 21001)];
@@ -47,20 +44,19 @@ esac
 /// The result of each call, by `CALLER SOURCE,ADDRESS,PORT`.
 pub(crate) type Table = BTreeMap<String, String>;
 
-pub(crate) struct Host {
-    /// The prefixes of commands that run as the meshed client, and as the stranger.
-    pub(crate) client: String,
-    pub(crate) stranger: String,
+pub(crate) struct RealHost {
+    /// A neighbour in the mesh, and one outside it.
+    pub(crate) client: Host,
+    pub(crate) stranger: Host,
     pub(crate) agent: Agent,
     pub(crate) applications: BTreeMap<&'static str, Process>,
     addresses: Vec<&'static str>,
     has_envoy: bool,
-    _namespaces: [Process; 2],
     pub(crate) scratch: Scratch,
 }
 
-pub(crate) fn as_user(uid: u32) -> String {
-    format!("setpriv --clear-groups --reuid {uid}")
+pub(crate) fn as_user(uid: u32) -> Host {
+    Host::OWN.as_user(uid)
 }
 
 /// The calls that an application has answered.
@@ -71,12 +67,12 @@ pub(crate) fn answered(table: &Table) -> Table {
 }
 
 /// Makes calls of the form `SOURCE,ADDRESS,PORT`, separated by spaces.
-pub(crate) async fn call(caller: &str, seconds: f32, ways: &str) -> Table {
-    serde_json::from_str(&output(format!("{caller} {PEER} call {seconds} {ways}")).await).unwrap()
+pub(crate) async fn call(caller: Host, seconds: f32, ways: &str) -> Table {
+    serde_json::from_str(&caller.run(&format!("{PEER} call {seconds} {ways}")).await.unwrap()).unwrap()
 }
 
-pub(crate) async fn until_result(caller: &str, way: &str, wanted: &str) {
-    until_ok(&format!("{way} gives {wanted:?} to {caller}"), 10 * SECOND, async || {
+pub(crate) async fn until_result(caller: Host, way: &str, wanted: &str) {
+    until_ok(&format!("{way} gives {wanted:?} to {caller:?}"), 10 * SECOND, async || {
         let result = call(caller, 1.0, way).await.remove(way).unwrap();
         if result == wanted { Ok(()) } else { Err(result) }
     })
@@ -85,29 +81,26 @@ pub(crate) async fn until_result(caller: &str, way: &str, wanted: &str) {
 
 pub(crate) fn load(firewall: &str) {
     fs::write("/run/host/firewall.nft", firewall).unwrap();
-    sh("nft -f /run/host/firewall.nft");
+    Host::OWN.sh("nft -f /run/host/firewall.nft");
 }
 
-impl Host {
+impl RealHost {
     /// Starts a machine that is not transparent yet, in a permissive mesh. The test has to run `in_own_network`.
     pub(crate) async fn start(drawn: &Drawn) -> Self {
         let scratch = Scratch::new();
         install();
 
-        let (client_namespace, client) = neighbour(&scratch, 78).await;
-        let (stranger_namespace, stranger) = neighbour(&scratch, 79).await;
-        for line in
-            ["addr add 10.79.0.3/24 dev own", "addr add 100.64.0.2/32 dev own", "route add default via 10.79.0.1"]
-        {
-            sh(&format!("{stranger} ip {line}"));
-        }
-        sh(&format!("{client} ip route add default via 10.78.0.1"));
-        sh("ip route add 100.64.0.2 dev to79");
+        let client = Host::OWN.neighbour(78);
+        let stranger = Host::OWN.neighbour(79);
+        stranger.sh("ip addr add 10.79.0.3/24 dev to79; ip addr add 100.64.0.2/32 dev to79");
+        stranger.sh("ip route add default via 10.79.0.1");
+        client.sh("ip route add default via 10.78.0.1");
+        Host::OWN.sh("ip route add 100.64.0.2 dev to79");
         if let Some(address) = drawn.floating_address {
-            sh(&format!("ip addr add {address}/32 dev lo"));
+            Host::OWN.sh(&format!("ip addr add {address}/32 dev lo"));
         }
 
-        configure(drawn, client_namespace.id());
+        configure(drawn, client);
         let agent = Agent::dev_with(&scratch, &["--config-dir", "/etc/weft.d"]).await;
         agent.write_config(&json!({ "Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true })).await;
 
@@ -118,31 +111,32 @@ impl Host {
             applications: BTreeMap::new(),
             addresses: ["10.78.0.1", "10.79.0.1"].into_iter().chain(drawn.floating_address).collect(),
             has_envoy: drawn.has_envoy,
-            _namespaces: [client_namespace, stranger_namespace],
             scratch,
         };
         host.set_mode("permissive").await;
         for (name, user, port, _) in SERVICES.into_iter().filter(|(name, ..)| drawn.dead != Some(*name)) {
-            host.serve(&as_user(user), name, port).await;
+            host.serve(as_user(user), name, port).await;
         }
-        host.serve(&as_user(2008), "exporter", 9100).await;
-        host.serve(&host.stranger.clone(), "outside", 7000).await;
-        host.serve(&host.stranger.clone(), "aliased", 7001).await;
+        host.serve(as_user(2008), "exporter", 9100).await;
+        host.serve(host.stranger, "outside", 7000).await;
+        host.serve(host.stranger, "aliased", 7001).await;
 
         // IPv6 needs a moment on a new link.
-        until_result(&host.stranger, ",fd79::1,9100", "exporter sees fd79::2").await;
+        until_result(host.stranger, ",fd79::1,9100", "exporter sees fd79::2").await;
         load(&drawn.firewall);
         host
     }
 
-    /// Starts an application, and waits until it listens.
-    pub(crate) async fn serve(&mut self, prefix: &str, name: &'static str, port: u16) {
-        let mut application = command(&format!("{prefix} {PEER} serve {name} {port}"));
-        self.applications.insert(name, Process::start(name, &mut application, self.scratch.path()));
-        until("the application listens", 5 * SECOND, async || {
-            !output(format!("{prefix} ss -Hltn sport {port}")).await.is_empty()
-        })
-        .await;
+    /// Starts an application at all addresses, and waits until it listens.
+    pub(crate) async fn serve(&mut self, place: Host, name: &'static str, port: u16) {
+        self.serve_at(place, name, "::", port).await;
+    }
+
+    pub(crate) async fn serve_at(&mut self, place: Host, name: &'static str, address: &str, port: u16) {
+        let line = format!("{PEER} serve {name} {address} {port}");
+        self.applications.insert(name, place.start(name, &line, self.scratch.path()));
+        until("the application listens", 5 * SECOND, async || !place.sh(&format!("ss -Hltn sport {port}")).is_empty())
+            .await;
     }
 
     pub(crate) async fn set_mode(&self, mode: &str) {
@@ -153,20 +147,30 @@ impl Host {
         self.shell(&format!("weft {arguments}")).await
     }
 
+    /// Runs `weft`, which must fail with this reason, and returns all that it prints.
+    pub(crate) async fn weft_fails_with(&self, arguments: &str, reason: &str) -> String {
+        Host::OWN.fails_with(&self.script(&format!("weft {arguments}")), reason).await
+    }
+
     /// Runs a command as the machine's root, and returns all that it prints.
     pub(crate) async fn shell(&self, line: &str) -> Result<String, String> {
-        let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", line]).env("PATH", "/run/host:/usr/sbin:/usr/bin");
-        shell.env("WEFT_HTTP_ADDR", self.agent.address()).env("AGENT", self.agent.id().to_string());
-        shell.env("PROXY_FLAGS", if self.has_envoy { "-- --concurrency 1" } else { "--concurrency 1" });
+        Host::OWN.run(&self.script(line)).await
+    }
 
-        let ended = tokio::task::spawn_blocking(move || shell.output().unwrap()).await.unwrap();
-        let printed = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
-        if ended.status.success() { Ok(printed) } else { Err(printed) }
+    /// A script that runs `line` with the machine's programs and variables.
+    pub(crate) fn script(&self, line: &str) -> String {
+        let address = self.agent.address();
+        let pid = self.agent.id();
+        let flags = if self.has_envoy { "-- --concurrency 1" } else { "--concurrency 1" };
+        format!(
+            "export PATH=/run/host:/usr/sbin:/usr/bin WEFT_HTTP_ADDR={address} AGENT={pid} PROXY_FLAGS='{flags}'
+            exec 2>&1
+            {line}"
+        )
     }
 
     pub(crate) fn signal_unit(&self, signal: &str) {
-        sh(&format!("kill -{signal} {}", fs::read_to_string("/run/host/unit.pid").unwrap()));
+        Host::OWN.sh(&format!("kill -{signal} {}", fs::read_to_string("/run/host/unit.pid").unwrap()));
     }
 
     /// Who reaches what, and as whom.
@@ -179,14 +183,14 @@ impl Host {
             of_stranger += &(to_machine(source) + &ways(source, &["10.79.0.1"], &[21000, 21001]));
         }
         let mut callers = vec![
-            ("stranger".to_owned(), self.stranger.clone(), of_stranger),
-            ("client".to_owned(), self.client.clone(), to_machine("") + &ways("", &["fd78::1"], &[5000, 8080])),
+            ("stranger".to_owned(), self.stranger, of_stranger),
+            ("client".to_owned(), self.client, to_machine("") + &ways("", &["fd78::1"], &[5000, 8080])),
         ];
         for user in [2001, 2002, 2009] {
             callers.push((user.to_string(), as_user(user), to_machine("") + &outside));
         }
 
-        let results = join_all(callers.iter().map(|(_, prefix, ways)| call(prefix, 1.5, ways))).await;
+        let results = join_all(callers.iter().map(|(_, caller, ways)| call(*caller, 1.5, ways))).await;
         let mut table = Table::new();
         for ((caller, ..), results) in callers.iter().zip(results) {
             table.extend(results.into_iter().map(|(way, result)| (format!("{caller} {way}"), result)));
@@ -203,18 +207,22 @@ impl Host {
     }
 }
 
-impl Drop for Host {
+impl Drop for RealHost {
     fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("{}", fs::read_to_string("/run/host/unit.log").unwrap_or_default());
-        }
-
         // An ID that has been reused belongs to a process with other mounts.
         let unit = fs::read_to_string("/run/host/unit.pid").unwrap_or_default();
         for pid in std::iter::once(unit.trim().to_owned()).chain(self.proxies()) {
             if fs::read_link(format!("/proc/{pid}/ns/mnt")).ok() == fs::read_link("/proc/self/ns/mnt").ok() {
-                let _ = command(&format!("kill -KILL {pid}")).output();
+                Host::OWN.sh(&format!("kill -KILL {pid} || true"));
             }
+        }
+
+        // The unit is no `Process`, so its Envoys are judged here.
+        let log = fs::read_to_string("/run/host/unit.log").unwrap_or_default();
+        if std::thread::panicking() {
+            eprintln!("{log}");
+        } else {
+            assert_eq!(envoy_complaints(&log), [""; 0]);
         }
     }
 }
@@ -229,19 +237,19 @@ fn ways(source: &str, addresses: &[&str], ports: &[u16]) -> String {
 
 /// Gives the test its own system directories, with the programs in `/run/host`.
 fn install() {
-    sh("mount -t tmpfs -o mode=755 run /run");
-    sh("install -d /run/host /run/etc /run/work");
-    sh("mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work etc /etc");
+    Host::OWN.sh("mount -t tmpfs -o mode=755 run /run");
+    Host::OWN.sh("install -d /run/host /run/etc /run/work");
+    Host::OWN.sh("mount -t overlay -o lowerdir=/etc,upperdir=/run/etc,workdir=/run/work etc /etc");
 
     fs::write("/run/host/systemctl", SYSTEMCTL).unwrap();
     fs::write("/run/host/peer.py", include_str!("peer.py")).unwrap();
-    sh("chmod 755 /run/host/systemctl /run/host/peer.py");
+    Host::OWN.sh("chmod 755 /run/host/systemctl /run/host/peer.py");
     install_program("weft", &binary());
     install_program("envoy", &envoy_binary());
 
-    sh("mount -t tmpfs -o mode=755 lib /var/lib");
-    sh("install -d -o 2000 /var/lib/weft-proxy /etc/weft.d");
-    sh("mount -t tmpfs -o mode=755 settings /etc/weft.d");
+    Host::OWN.sh("mount -t tmpfs -o mode=755 lib /var/lib");
+    Host::OWN.sh("install -d -o 2000 /var/lib/weft-proxy /etc/weft.d");
+    Host::OWN.sh("mount -t tmpfs -o mode=755 settings /etc/weft.d");
 }
 
 /// Other users cannot enter the folders of the programs.
@@ -250,11 +258,11 @@ pub(crate) fn install_program(name: &str, program: &Path) {
     if !Path::new(&path).exists() {
         fs::write(&path, "").unwrap();
     }
-    sh(&format!("mount --bind {} {path}", program.display()));
+    Host::OWN.sh(&format!("mount --bind {} {path}", program.display()));
 }
 
 /// Writes the agent's configuration and the owners.
-fn configure(drawn: &Drawn, client_pid: u32) {
+fn configure(drawn: &Drawn, client: Host) {
     let connect = |port: u16| json!({ "sidecar_service": { "port": port, "checks": [{ "name": "up", "ttl": "1h", "status": "passing" }] } });
     let mut services = vec![json!({ "name": "client", "address": "10.78.0.2", "connect": connect(21002) })];
     for (name, _, port, sidecar_port) in SERVICES {
@@ -265,11 +273,12 @@ fn configure(drawn: &Drawn, client_pid: u32) {
 
     let proxy = if drawn.has_envoy { "envoy" } else { "weft" };
     let second_owner = if drawn.has_second_owner { r#", "2009""# } else { "" };
+    let netns = client.netns();
     let owners = format!(
         r#"proxy = "{proxy}" proxy_user = "2000" agent_user = "root"
         service "db" {{ users = ["2001"] }}
         service "api" {{ users = ["2002"{second_owner}] }}
-        service "client" {{ netns = "/proc/{client_pid}/ns/net" }}"#
+        service "client" {{ netns = "{netns}" }}"#
     );
     fs::write("/etc/weft-transparent.hcl", owners).unwrap();
 }

@@ -11,11 +11,10 @@ use std::cell::Cell;
 use std::path::Path;
 
 use serde_json::json;
-use weft_testkit::{Process, SECOND, in_own_network, seeded, until, until_ok};
+use weft_testkit::{Host, SECOND, in_own_network, seeded, until, until_ok};
 
-use crate::transparent_machine::command;
 use drawn::{CONFLICTS, Drawn, firewall};
-use host::{Host, SERVICES, Table, answered, as_user, call, load, until_result};
+use host::{RealHost, SERVICES, Table, answered, as_user, call, load, until_result};
 
 #[tokio::test]
 async fn a_drawn_host_keeps_its_behaviour() {
@@ -34,7 +33,7 @@ async fn a_drawn_host() {
     let mut rng = seeded();
     let drawn = Drawn::new(&mut rng);
     println!("{drawn:?}");
-    let host = Host::start(&drawn).await;
+    let host = RealHost::start(&drawn).await;
     let before = record(&host).await;
 
     if let Err(refusal) = host.weft("transparent enable").await {
@@ -46,7 +45,7 @@ async fn a_drawn_host() {
     until_unchanged(&host, &before).await;
 
     for (_, _, port, _) in SERVICES.into_iter().filter(|(name, ..)| drawn.dead == Some(*name)) {
-        until_result(&host.client, &format!(",10.78.0.1,{port}"), "refused").await;
+        until_result(host.client, &format!(",10.78.0.1,{port}"), "refused").await;
     }
 
     host.set_mode("strict").await;
@@ -67,7 +66,7 @@ async fn a_drawn_host() {
 }
 
 /// The table without the mesh. An application that has accepted a call always answers, so only a slow one is asked again.
-async fn record(host: &Host) -> Table {
+async fn record(host: &RealHost) -> Table {
     let (table, _) = until_ok("all applications answer in time", 10 * SECOND, async || {
         let table = host.table().await;
         if table.values().any(|result| result == "accepted") { Err(format!("{table:#?}")) } else { Ok(table) }
@@ -77,7 +76,7 @@ async fn record(host: &Host) -> Table {
 }
 
 /// The present table, in which nobody may get further than before. A sidecar's port counts as that of its application.
-async fn without_gains(host: &Host, before: &Table) -> Table {
+async fn without_gains(host: &RealHost, before: &Table) -> Table {
     let table = host.table().await;
     for (call, result) in &table {
         let same_call = call.replace(",21000", ",5000").replace(",21001", ",8080");
@@ -91,7 +90,7 @@ async fn without_gains(host: &Host, before: &Table) -> Table {
 }
 
 /// Waits until each call that was answered before has been answered again.
-async fn until_unchanged(host: &Host, before: &Table) {
+async fn until_unchanged(host: &RealHost, before: &Table) {
     let missing = std::cell::RefCell::new(answered(before));
     until_ok("all calls work as before", 10 * SECOND, async || {
         let table = without_gains(host, before).await;
@@ -103,8 +102,8 @@ async fn until_unchanged(host: &Host, before: &Table) {
 }
 
 /// Runs the commands that a refusal of `enable` prints.
-async fn follow_advice(host: &Host) {
-    let refusal = host.weft("transparent enable").await.unwrap_err();
+async fn follow_advice(host: &RealHost) {
+    let refusal = host.weft_fails_with("transparent enable", "\n    ").await;
     println!("{refusal}");
     for line in refusal.lines().filter(|line| line.starts_with("    ")) {
         host.shell(line).await.unwrap();
@@ -112,7 +111,7 @@ async fn follow_advice(host: &Host) {
 }
 
 /// Puts a script before the real `nft` that fails on an expression, as a kernel without its module does.
-async fn remove_from_kernel(host: &Host, expression: &str) {
+async fn remove_from_kernel(host: &RealHost, expression: &str) {
     let script = format!("#!/bin/sh\nsed 's/{expression} /missing /' | /usr/sbin/nft \"$@\"\n");
     std::fs::write("/run/host/nft", script).unwrap();
     host.shell("chmod 755 /run/host/nft").await.unwrap();
@@ -123,23 +122,22 @@ async fn enable_names_what_it_cannot_keep() {
     if !in_own_network() {
         return;
     }
-    let host = Host::start(&Drawn::default()).await;
+    let host = RealHost::start(&Drawn::default()).await;
 
     // `enable` names one rule of a kind for each chain and port, and these differ in that.
     load(&firewall(CONFLICTS));
-    let refusal = host.weft("transparent enable").await.unwrap_err();
+    let refusal = host.weft_fails_with("transparent enable", "table inet host").await;
     for (chain, rule) in CONFLICTS {
         assert!(refusal.contains(&format!("chain {chain}: {rule}\n")), "{rule}: {refusal}");
     }
 
     remove_from_kernel(&host, "fib").await;
-    let refusal = host.weft("transparent enable").await.unwrap_err();
-    assert!(refusal.contains("lacks the expression fib (the kernel module nft_fib_inet)\n"), "{refusal}");
+    host.weft_fails_with("transparent enable", "lacks the expression fib (the kernel module nft_fib_inet)\n").await;
     assert_eq!(host.shell("nft list tables").await.unwrap(), "table inet host\n");
     assert!(!Path::new("/etc/weft.d/transparent.hcl").exists());
 
     let pod = "weft connect redirect-traffic --proxy-uid 1 --proxy-inbound-port 2 --refuse-unproxied";
-    host.shell(&format!("{} {pod}", host.client)).await.unwrap();
+    host.client.run(&host.script(pod)).await.unwrap();
 }
 
 #[tokio::test]
@@ -170,7 +168,7 @@ async fn a_closed_host(has_envoy: bool) {
         ("output", "meta skuid 2001 tcp dport 7000 accept"),
         ("output", "reject with tcp reset"),
     ];
-    let mut host = Host::start(&Drawn { firewall: firewall(&rules), has_envoy, ..Drawn::default() }).await;
+    let mut host = RealHost::start(&Drawn { firewall: firewall(&rules), has_envoy, ..Drawn::default() }).await;
     let before = record(&host).await;
     follow_advice(&host).await;
     host.weft("transparent enable").await.unwrap();
@@ -186,14 +184,14 @@ async fn a_closed_host(has_envoy: bool) {
     // The proxy looks for the rules while they are missing, and has to find them afterwards.
     host.signal_unit("STOP");
     host.shell("nft delete table inet weft_machine").await.unwrap();
-    call("env", 1.0, ",10.79.0.1,21000").await;
+    call(Host::OWN, 1.0, ",10.79.0.1,21000").await;
     host.signal_unit("CONT");
     until("the rules are back", 5 * SECOND, async || host.shell("nft list table inet weft_machine").await.is_ok())
         .await;
     until_unchanged(&host, &before).await;
 }
 
-async fn a_restart_refuses_no_call(host: &Host) {
+async fn a_restart_refuses_no_call(host: &RealHost) {
     let previous = host.proxies();
     let is_done = Cell::new(false);
 
@@ -206,24 +204,24 @@ async fn a_restart_refuses_no_call(host: &Host) {
         .await;
         is_done.set(true);
     };
-    let calls = async |caller: &str| {
+    let calls = async |caller: Host| {
         while !is_done.get() {
             let results = call(caller, 40.0, ",10.78.0.1,5000").await;
-            assert_eq!(answered(&results), results, "{caller}");
+            assert_eq!(answered(&results), results, "{caller:?}");
         }
     };
-    tokio::join!(restart, calls(&host.stranger), calls(&host.client));
+    tokio::join!(restart, calls(host.stranger), calls(host.client));
 }
 
-async fn a_dead_application_refuses(host: &mut Host) {
+async fn a_dead_application_refuses(host: &mut RealHost) {
     const DB: &str = ",10.78.0.1,5000";
     host.applications.remove("db");
-    assert_eq!(call(&host.stranger, 10.0, DB).await[DB], "refused");
-    until_result(&host.client, DB, "refused").await;
-    until_result(&as_user(2002), DB, "refused").await;
+    assert_eq!(call(host.stranger, 10.0, DB).await[DB], "refused");
+    until_result(host.client, DB, "refused").await;
+    until_result(as_user(2002), DB, "refused").await;
 
-    host.serve(&as_user(2001), "db", 5000).await;
-    until_result(&host.client, DB, "db sees 10.78.0.2").await;
+    host.serve(as_user(2001), "db", 5000).await;
+    until_result(host.client, DB, "db sees 10.78.0.2").await;
 
     // Another registration cannot close the port.
     let proxy =
@@ -243,7 +241,7 @@ async fn a_redirected_machine_keeps_callers_and_ports_apart() {
         return;
     }
     let tailscale = firewall(&[("input", "ip saddr 100.64.0.0/10 iifname != to79 drop")]);
-    let host = Host::start(&Drawn { firewall: tailscale, ..Drawn::default() }).await;
+    let host = RealHost::start(&Drawn { firewall: tailscale, ..Drawn::default() }).await;
 
     let proxy = json!({ "Mode": "transparent", "LocalServicePort": 5000, "TransparentProxy": { "TPROXY": true }, "Config": { "bind_address": "0.0.0.0" } });
     host.agent
@@ -251,18 +249,19 @@ async fn a_redirected_machine_keeps_callers_and_ports_apart() {
         .await;
     let line =
         format!("/run/host/weft connect proxy --sidecar-for one --state-dir= --http-addr {}", host.agent.address());
-    let _proxy = Process::start("proxy", &mut command(&line), host.scratch.path());
+    let _proxy = Host::OWN.start("proxy", &line, host.scratch.path());
 
     let redirect = "connect redirect-traffic --proxy-id one-sidecar-proxy --proxy-uid 0";
     for (flag, exporter) in [("", "refused"), ("--open-other-ports", "exporter sees 10.79.0.2")] {
         host.weft(&format!("{redirect} {flag}")).await.unwrap();
-        until_result(&host.stranger, "100.64.0.2,10.79.0.1,5000", "db sees 100.64.0.2").await;
-        until_result(&host.stranger, ",10.79.0.1,9100", exporter).await;
+        until_result(host.stranger, "100.64.0.2,10.79.0.1,5000", "db sees 100.64.0.2").await;
+        until_result(host.stranger, ",10.79.0.1,9100", exporter).await;
     }
 
-    until_result(&as_user(2001), ",10.79.0.2,7000", "outside sees 10.79.0.1").await;
+    until_result(as_user(2001), ",10.79.0.2,7000", "outside sees 10.79.0.1").await;
+    until_result(as_user(2002), ",10.79.0.2,7000", "outside sees 10.79.0.1").await;
     load(&firewall(&[("output", "oif lo accept"), ("output", "meta skuid 2002 tcp dport 7000 drop")]));
-    until_result(&as_user(2002), ",10.79.0.2,7000", "unreachable").await;
+    until_result(as_user(2002), ",10.79.0.2,7000", "unreachable").await;
     host.shell("ip rule del lookup 30566").await.unwrap();
-    until_result(&as_user(2001), ",10.79.0.2,7000", "unreachable").await;
+    until_result(as_user(2001), ",10.79.0.2,7000", "unreachable").await;
 }

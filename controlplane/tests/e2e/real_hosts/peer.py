@@ -1,12 +1,11 @@
 """The applications and the callers of a host under test.
 
-peer.py serve NAME PORT                 answers each connection with its name and the caller's address
+peer.py serve NAME ADDRESS PORT         answers each connection with its name and the caller's address
 peer.py call SECONDS SOURCE,HOST,PORT…  makes all calls at once, and prints their results as JSON
 """
 
 import contextlib
 import json
-import os
 import socket
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -14,12 +13,12 @@ from threading import Thread
 
 # Longer than the header of a TLS record, so that a strict sidecar refuses it without waiting for more.
 QUESTION = b"who is there?\n"
+TLS_ALERT = b"\x15\x03"
 
 
-def serve(name: str, port: int) -> None:
-    """Answers calls forever, at the address in the variable BIND or else at all."""
-    address = (os.environ.get("BIND", "::"), port)
-    with socket.create_server(address, family=socket.AF_INET6, dualstack_ipv6=True) as listener:
+def serve(name: str, host: str, port: int) -> None:
+    """Answers calls forever."""
+    with socket.create_server((host, port), family=socket.AF_INET6, dualstack_ipv6=True) as listener:
         while True:
             connection, caller = listener.accept()
             # An idle connection of a proxy must not block other callers.
@@ -46,14 +45,17 @@ def call(way: str, seconds: float) -> str:
 
     with connection, contextlib.suppress(OSError):
         connection.sendall(QUESTION)
-        return connection.recv(100).decode(errors="replace") or "accepted"
+        received = connection.recv(100)
+        if received.startswith(TLS_ALERT):
+            return "TLS alert"
+        return received.decode(errors="replace") or "accepted"
     return "accepted"
 
 
 def main() -> None:
     """Runs the command line."""
     if sys.argv[1] == "serve":
-        serve(sys.argv[2], int(sys.argv[3]))
+        serve(sys.argv[2], sys.argv[3], int(sys.argv[4]))
 
     ways = sys.argv[3:]
     with ThreadPoolExecutor(len(ways)) as pool:

@@ -8,10 +8,10 @@ use std::path::Path;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use serde_json::Value;
-use weft_testkit::{SECOND, envoy_binary, in_own_network, until_ok};
+use weft_testkit::{Host, SECOND, envoy_binary, in_own_network, until_ok};
 
 use super::drawn::{Drawn, firewall};
-use super::host::{Host, SERVICES, answered, as_user, call, install_program, load, until_result};
+use super::host::{RealHost, SERVICES, answered, as_user, call, install_program, load, until_result};
 
 const SETTINGS: &str = "/etc/weft-transparent.hcl";
 const ADDRESSES: [&str; 3] = ["10.78.0.1", "10.79.0.1", "fd78::1"];
@@ -59,7 +59,7 @@ impl Breach {
 }
 
 /// The second half of the test of a drawn host, which is transparent and strict.
-pub(super) async fn finds_drawn_breaches(host: &Host, drawn: &Drawn, rng: &mut SmallRng) {
+pub(super) async fn finds_drawn_breaches(host: &RealHost, drawn: &Drawn, rng: &mut SmallRng) {
     let running: Vec<_> = SERVICES.into_iter().filter(|(name, ..)| drawn.dead != Some(*name)).collect();
     let (service, _, port, _) = *running.choose(rng).unwrap();
     assert_eq!(with_outcome(host, service, "failed").await, BTreeSet::new(), "a false alarm");
@@ -71,7 +71,7 @@ pub(super) async fn finds_drawn_breaches(host: &Host, drawn: &Drawn, rng: &mut S
     }
 }
 
-async fn finds(host: &Host, service: &str, port: u16, breach: Breach) {
+async fn finds(host: &RealHost, service: &str, port: u16, breach: Breach) {
     println!("{breach:?}");
     let (cause, cure) = breach.commands(port);
     host.shell(&cause).await.unwrap();
@@ -98,14 +98,14 @@ async fn finds(host: &Host, service: &str, port: u16, breach: Breach) {
 }
 
 /// The addresses at which a real call without a certificate is answered. The proxies' user is not redirected.
-async fn open_addresses(host: &Host, port: u16) -> BTreeSet<String> {
+async fn open_addresses(host: &RealHost, port: u16) -> BTreeSet<String> {
     let ways = ADDRESSES.map(|address| format!(",{address},{port}")).join(" ");
-    let table = call(&format!("{} {}", host.client, as_user(2000)), 5.0, &ways).await;
+    let table = call(host.client.as_user(2000), 5.0, &ways).await;
     answered(&table).keys().map(|way| way.split(',').nth(1).unwrap().to_owned()).collect()
 }
 
 /// Those of [`ADDRESSES`] whose check `closed` has this outcome.
-async fn with_outcome(host: &Host, service: &str, outcome: &str) -> BTreeSet<String> {
+async fn with_outcome(host: &RealHost, service: &str, outcome: &str) -> BTreeSet<String> {
     let printed = host.weft(&format!("verify {service} --format json")).await.unwrap_or_else(|printed| printed);
     let answer: Value = serde_json::from_str(&printed).unwrap();
     println!("{answer}");
@@ -117,7 +117,7 @@ async fn with_outcome(host: &Host, service: &str, outcome: &str) -> BTreeSet<Str
     addresses.filter(|address| ADDRESSES.contains(&address.as_str())).collect()
 }
 
-pub(super) async fn until_printed(host: &Host, line: &str, text: &str) {
+pub(super) async fn until_printed(host: &RealHost, line: &str, text: &str) {
     until_ok(&format!("{line} prints {text:?}"), 10 * SECOND, async || {
         let printed = host.shell(line).await.unwrap_or_else(|printed| printed);
         if printed.contains(text) { Ok(()) } else { Err(printed) }
@@ -126,7 +126,7 @@ pub(super) async fn until_printed(host: &Host, line: &str, text: &str) {
 }
 
 /// Waits for a value of the gauge on which the alert rests.
-async fn until_gauge_is(host: &Host, count: u8) {
+async fn until_gauge_is(host: &RealHost, count: u8) {
     until_ok("the gauge counts the services outside the mesh", 10 * SECOND, async || {
         let metrics = host.agent.get("/v1/agent/metrics").await;
         let gauge = metrics["Gauges"]
@@ -140,13 +140,13 @@ async fn until_gauge_is(host: &Host, count: u8) {
     .await;
 }
 
-async fn all_is_verified_once_it_can_be_reached(host: &Host) {
+async fn all_is_verified_once_it_can_be_reached(host: &RealHost) {
     until_printed(host, "weft verify", "? closed     db at [fd79::1]:5000: no server or proxy").await;
-    host.shell(&format!("{} ip route add fd79::/64 via fd78::1", host.client)).await.unwrap();
+    host.client.sh("ip route add fd79::/64 via fd78::1");
     until_printed(host, "weft verify", "14 verified, 0 failed, 0 not known").await;
 }
 
-async fn a_breach_that_only_others_see_shows_too(host: &Host) {
+async fn a_breach_that_only_others_see_shows_too(host: &RealHost) {
     let (cause, cure) = Breach::Translation("iifname to78 dnat to :9100").commands(5000);
     host.shell(&cause).await.unwrap();
     until_printed(host, "weft verify db", "✕ closed").await;
@@ -158,35 +158,26 @@ async fn a_breach_that_only_others_see_shows_too(host: &Host) {
     until_gauge_is(host, 0).await;
 }
 
-async fn rules_for_the_caller_count(host: &mut Host) {
+async fn rules_for_the_caller_count(host: &mut RealHost) {
     for (rule, result) in [("tcp dport 5000", "✕"), ("ip daddr 10.78.0.1 tcp dport 5000", "?")] {
         load(&firewall(&[("output", &format!("meta skuid 2002 {rule} reject with tcp reset"))]));
-        let printed = host.weft("verify db").await.unwrap_err();
-        assert!(printed.contains(&format!("{result} reachable  api → db")), "{printed}");
+        let printed = host.weft_fails_with("verify db", &format!("{result} reachable  api → db")).await;
         assert!(printed.contains("10.78.0.1:5000: for the user 2002, the connection"), "{printed}");
     }
     load(&firewall(&[]));
 
     for (user, text) in [(2009, "runs as 2009, who is not its owner"), (2002, "✓ reachable  api → db")] {
         host.applications.remove("api");
-        host.serve(&as_user(user), "api", 8080).await;
+        host.serve(as_user(user), "api", 8080).await;
         until_printed(host, "weft verify db", text).await;
     }
 }
 
-async fn a_false_claim_is_named(host: &mut Host) {
+async fn a_false_claim_is_named(host: &mut RealHost) {
     // For the client, this address of the machine leads to a host outside the mesh.
-    let outside = host.stranger.clone();
-    host.serve(&outside, "namesake", 5000).await;
-    let namespace = host.applications["namesake"].id();
-    let client = &host.client;
-    let link = format!(
-        "set -e; ip addr add 10.77.0.1/32 dev to79
-        {client} ip link add side type veth peer name side netns {namespace}
-        {client} ip addr add 10.77.0.2/24 dev side; {client} ip link set side up
-        {outside} ip addr add 10.77.0.1/24 dev side; {outside} ip link set side up"
-    );
-    host.shell(&link).await.unwrap();
+    host.serve(host.stranger, "namesake", 5000).await;
+    Host::OWN.sh("ip addr add 10.77.0.1/32 dev to79");
+    host.stranger.link(host.client, 77);
     until_printed(host, "weft verify db", "claims 10.77.0.1:5000, where a program answers but no sidecar").await;
 }
 
@@ -199,7 +190,7 @@ fn at_start(command: &str) {
     fs::write("/run/host/systemctl", lines.join("\n")).unwrap();
 }
 
-async fn assert_undone(host: &Host, refusal: &str, reason: &str) {
+async fn assert_undone(host: &RealHost, refusal: &str, reason: &str) {
     assert!(refusal.contains(reason) && refusal.contains("The move is undone"), "{refusal}");
     assert!(!host.shell("nft list tables").await.unwrap().contains("weft"));
     assert!(!Path::new("/etc/weft.d/transparent.hcl").exists() && Path::new(SETTINGS).exists());
@@ -212,11 +203,10 @@ async fn enable_undoes_a_move_that_opens_or_breaks_a_port() {
         return;
     }
     let closed = firewall(&[("input", "tcp dport 5000 reject with tcp reset")]);
-    let host = Host::start(&Drawn { firewall: closed, ..Drawn::default() }).await;
+    let host = RealHost::start(&Drawn { firewall: closed, ..Drawn::default() }).await;
     at_start("nft 'flush chain inet host input; add rule inet host input tcp dport 8080 reject with tcp reset'");
 
-    let refusal = host.weft("transparent enable").await.unwrap_err();
-    assert!(refusal.contains("api at 10.78.0.1:8080 has worked for a stranger"), "{refusal}");
+    let refusal = host.weft_fails_with("transparent enable", "api at 10.78.0.1:8080 has worked for a stranger").await;
     assert_undone(&host, &refusal, "db at [fd79::1]:5000 was closed to a stranger, and has opened").await;
 }
 
@@ -225,7 +215,7 @@ async fn enable_fails_on_a_server_whose_unit_has_no_token() {
     if !in_own_network() {
         return;
     }
-    let mut host = Host::start(&Drawn::default()).await;
+    let mut host = RealHost::start(&Drawn::default()).await;
     let acl = r#"acl { enabled = true default_policy = "deny" tokens { initial_management = "root" } }"#;
     fs::write("/etc/weft.d/acl.hcl", acl).unwrap();
     host.agent.kill();
@@ -242,7 +232,7 @@ async fn a_loss_of_protection_shows_everywhere() {
     if !in_own_network() {
         return;
     }
-    let mut host = Host::start(&Drawn::default()).await;
+    let mut host = RealHost::start(&Drawn::default()).await;
     host.weft("transparent enable").await.unwrap();
     all_is_verified_once_it_can_be_reached(&host).await;
     rules_for_the_caller_count(&mut host).await;
@@ -264,12 +254,11 @@ async fn a_loss_of_protection_shows_everywhere() {
     host.set_mode("strict").await;
     load(&firewall(&[("input", "tcp dport 9100 reject with tcp reset")]));
     at_start("nft flush chain inet host input");
-    let refusal = host.weft("transparent enable").await.unwrap_err();
-    assert!(refusal.contains("exporter at 10.78.0.1:9100 was closed"), "{refusal}");
-    until_result(&host.stranger, ",10.79.0.1,9100", "exporter sees 10.79.0.2").await;
-    until_result(&host.stranger, ",10.79.0.1,21003", "refused").await;
-    let status = host.weft("transparent status").await.unwrap_err();
-    assert!(status.contains("has undone its move") && status.matches("in the mesh").count() == 3, "{status}");
+    host.weft_fails_with("transparent enable", "exporter at 10.78.0.1:9100 was closed").await;
+    until_result(host.stranger, ",10.79.0.1,9100", "exporter sees 10.79.0.2").await;
+    until_result(host.stranger, ",10.79.0.1,21003", "refused").await;
+    let status = host.weft_fails_with("transparent status", "has undone its move").await;
+    assert!(status.matches("in the mesh").count() == 3, "{status}");
 
     assert_eq!(host.weft("transparent enable").await.unwrap().matches("in the mesh").count(), 4);
     a_false_claim_is_named(&mut host).await;
@@ -281,7 +270,7 @@ async fn each_breach_is_found_with_envoys() {
     if !in_own_network() {
         return;
     }
-    let host = Host::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
+    let host = RealHost::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
     host.set_mode("strict").await;
     host.weft("transparent enable").await.unwrap();
     all_is_verified_once_it_can_be_reached(&host).await;
@@ -296,7 +285,7 @@ async fn a_slow_move_reports_no_fault() {
     if !in_own_network() {
         return;
     }
-    let host = Host::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
+    let host = RealHost::start(&Drawn { has_envoy: true, ..Drawn::default() }).await;
     install_program("fast-envoy", &envoy_binary());
     host.shell("umount /run/host/envoy && chmod 755 /run/host/envoy").await.unwrap();
     let slow = "#!/bin/sh\ncase $* in *--concurrency*) sleep 35 ;; esac\nexec /run/host/fast-envoy \"$@\"\n";

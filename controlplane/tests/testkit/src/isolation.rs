@@ -3,8 +3,12 @@
 use std::io::Write as _;
 use std::process::Command;
 
+use super::Host;
+
 /// Set for the process in which a test runs again.
 const ISOLATED: &str = "WEFT_TEST_ISOLATED";
+/// Also set if that process has its own network and mounts.
+const OWN_NETWORK: &str = "WEFT_TEST_OWN_NETWORK";
 
 /// Prints why a test does not run here, or fails the test if `WEFT_NO_SKIP` is set.
 pub fn skip(why: &str) {
@@ -32,23 +36,28 @@ pub fn in_own_process() -> bool {
     is_isolated
 }
 
-/// Like [`in_own_process`], with a network namespace in which the test may use nftables, and with mounts of its own. The
-/// test is [skipped](skip) without the privileges for that.
+/// Like [`in_own_process`], with a network namespace in which the test may use nftables and [hosts](Host), and with
+/// mounts of its own. The test is [skipped](skip) without the privileges for that.
 #[must_use]
 pub fn in_own_network() -> bool {
-    let works = |command: &mut Command| command.output().is_ok_and(|ended| ended.status.success());
-    if std::env::var_os(ISOLATED).is_some() {
-        assert!(works(Command::new("ip").args(["link", "set", "lo", "up"])));
+    if has_own_network() {
+        Host::OWN.sh("ip link set lo up");
         return true;
     }
-    if works(Command::new("unshare").args(["--net", "nft", "list", "ruleset"])) {
+
+    let probe = Command::new("unshare").args(["--net", "nft", "list", "ruleset"]).output();
+    if probe.is_ok_and(|ended| ended.status.success()) {
         let mut command = Command::new("unshare");
-        command.args(["--net", "--mount"]).arg(std::env::current_exe().unwrap());
+        command.args(["--net", "--mount"]).arg(std::env::current_exe().unwrap()).env(OWN_NETWORK, "1");
         run_again(command);
     } else {
         skip(&format!("this test needs root and nftables: run `make test ONLY={}` as root", test_name()));
     }
     false
+}
+
+pub(crate) fn has_own_network() -> bool {
+    std::env::var_os(OWN_NETWORK).is_some()
 }
 
 pub(crate) fn run_again(mut tests: Command) {

@@ -11,6 +11,7 @@
 //! | datacenters with mesh gateways | [`Federation`] |
 //! | Envoy or the built-in proxy | [`Sidecar`] |
 //! | an application | [`Backend`] |
+//! | hosts in network namespaces, and commands of their users | [`Host`] |
 //! | a network with a delay | [`Link`] |
 //! | processes whose wall clock jumps | [`Clock`] |
 //! | an xDS stream | [`AdsClient`] |
@@ -33,6 +34,7 @@ mod clock;
 mod cluster;
 pub mod corpus;
 mod datacenter;
+mod host;
 mod http;
 mod isolation;
 pub mod kubernetes;
@@ -66,6 +68,7 @@ pub use client::{Answer, Client};
 pub use clock::{Clock, clock_offset};
 pub use cluster::Cluster;
 pub use datacenter::{Datacenter, Federation};
+pub use host::{CLOSED, Host, REFUSED, TIMED_OUT};
 pub use isolation::{in_own_network, in_own_process, skip, test_name};
 pub use link::Link;
 pub use mesh::{BuiltInProxy, Instance, Mesh, Plan, Protocol, callee, caller};
@@ -80,5 +83,5 @@ pub use sidecar::{ProxyKind, SMALL_ENVOY, Sidecar, envoy_bootstrap, state_dir};
 pub use streaming::{AnyError, Chunks, HttpConnection, chunks, one_chunk, serve_http};
 pub use strict_envoy::{envoy_complaints, validate_with_envoy};
 pub use tls::{Handshake, Identity, OtherAuthority, any_server, envoy_client};
-pub use until::{SECOND, print_times, until, until_ok};
+pub use until::{SECOND, print_times, try_until, until, until_ok};
 pub use upstream::Upstream;

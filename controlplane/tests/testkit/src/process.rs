@@ -106,6 +106,13 @@ impl Process {
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
     }
+
+    /// The last lines of the log with a heading, for the message about a failure.
+    pub fn end_of_log(&self) -> String {
+        let log = self.log();
+        let lines: Vec<_> = log.lines().collect();
+        format!("last lines of its log:\n{}", lines[lines.len().saturating_sub(40)..].join("\n"))
+    }
 }
 
 impl Drop for Process {
@@ -113,10 +120,7 @@ impl Drop for Process {
         let ended = self.ended();
         self.kill();
         if std::thread::panicking() {
-            let log = self.log();
-            let lines: Vec<_> = log.lines().collect();
-            let tail = lines[lines.len().saturating_sub(40)..].join("\n");
-            eprintln!("--- {} ({ended:?}), last lines of its log:\n{tail}", self.name);
+            eprintln!("--- {} ({ended:?}), {}", self.name, self.end_of_log());
             return;
         }
 

@@ -16,26 +16,30 @@ const FAIL_AFTER: Duration = Duration::from_secs(60);
 
 /// Repeats `probe` until it returns `Ok`, and returns the value and the time that this took. Prints a message if that
 /// was longer than `within`. After a timeout, panics with the last error.
-pub async fn until_ok<T>(
-    what: &str,
-    within: Duration,
-    mut probe: impl AsyncFnMut() -> Result<T, String>,
-) -> (T, Duration) {
+pub async fn until_ok<T>(what: &str, within: Duration, probe: impl AsyncFnMut() -> Result<T, String>) -> (T, Duration) {
+    let start = Instant::now();
+    let result = try_until(within.max(FAIL_AFTER), probe).await;
+    let value = result.unwrap_or_else(|error| panic!("not within {within:?}: {what}; last error: {error}"));
+
+    let took = start.elapsed();
+    if took > within {
+        let late = format!("took {took:?}, expected at most {within:?}: {what}");
+        assert!(std::env::var_os("WEFT_DEADLINES").is_none(), "{late}");
+        eprintln!("{late}");
+    }
+    (value, took)
+}
+
+/// Repeats `probe` until it returns `Ok`, for programs that report a timeout instead of panicking.
+///
+/// # Errors
+/// The first error of `probe` after `limit`.
+pub async fn try_until<T, E>(limit: Duration, mut probe: impl AsyncFnMut() -> Result<T, E>) -> Result<T, E> {
     let start = Instant::now();
     loop {
         match probe().await {
-            Ok(value) => {
-                let took = start.elapsed();
-                if took > within {
-                    let late = format!("took {took:?}, expected at most {within:?}: {what}");
-                    assert!(std::env::var_os("WEFT_DEADLINES").is_none(), "{late}");
-                    eprintln!("{late}");
-                }
-                return (value, took);
-            }
-            Err(error) => {
-                assert!(start.elapsed() < within.max(FAIL_AFTER), "not within {within:?}: {what}; last error: {error}")
-            }
+            Err(_) if start.elapsed() < limit => {}
+            result => return result,
         }
         tokio::time::sleep((start.elapsed() / 20).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
