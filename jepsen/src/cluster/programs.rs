@@ -15,7 +15,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::Instant;
+use weft_testkit::try_until;
 
 use super::process::Process;
 use super::servers::Cluster;
@@ -119,17 +119,15 @@ impl Program {
 /// because the agent's network namespace does not reach the proxy.
 pub(super) async fn register(agent: SocketAddr, registration: &Value) -> Result<()> {
     let name = registration["Name"].as_str().context("the registration has no name")?;
-    let deadline = Instant::now() + START;
-    loop {
+    try_until(START, async || {
         let registered = ask(agent, Method::PUT, "/v1/agent/service/register", &registration.to_string()).await;
         let listed = ask(agent, Method::GET, &format!("/v1/health/service/{name}?passing"), "").await;
         let instances = listed.as_ref().ok().and_then(|reply| serde_json::from_slice::<Vec<Value>>(&reply.body).ok());
-        if instances.is_some_and(|instances| !instances.is_empty()) {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "{name} is not in the catalog: {registered:?}, {listed:?}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        let is_listed = instances.is_some_and(|instances| !instances.is_empty());
+        ensure!(is_listed, "{name} is not in the catalog: {registered:?}, {listed:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Binds an application that answers the first byte of each connection with its name. Envoy authorizes a TCP connection

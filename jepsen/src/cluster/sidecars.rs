@@ -16,7 +16,7 @@ use http::Method;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
-use tokio::time::Instant;
+use weft_testkit::try_until;
 
 use super::programs::{HOST, Program, Proxy, START, application, register};
 use super::servers::Cluster;
@@ -137,11 +137,12 @@ impl Sidecars {
         program.signal(Signal::KILL);
         tokio::time::sleep(pause).await;
         program.start_again()?;
-        let deadline = Instant::now() + START;
-        while !ask(service.admin(), Method::GET, "/ready", "").await.is_ok_and(|reply| reply.status == 200) {
-            ensure!(Instant::now() < deadline, "the sidecar of {} is not ready after {START:?}", service.name());
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        Ok(())
+
+        try_until(START, async move || {
+            let is_ready = ask(service.admin(), Method::GET, "/ready", "").await.is_ok_and(|reply| reply.status == 200);
+            ensure!(is_ready, "the sidecar of {} is not ready after {START:?}", service.name());
+            Ok(())
+        })
+        .await
     }
 }

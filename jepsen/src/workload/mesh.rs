@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use futures::future::BoxFuture;
 use rand::RngExt as _;
 use serde_json::json;
-use tokio::time::Instant;
+use weft_testkit::try_until;
 
 use super::session::Session;
 use super::spec::{Concurrency, Step, Workload};
@@ -36,16 +36,14 @@ impl Workload for MeshWorkload {
     /// Waits until every route passes or refuses calls as its intention says.
     fn prepare<'a>(&'a self, _: &'a mut Session) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
-            let deadline = Instant::now() + START;
             for route in Route::all() {
-                loop {
+                try_until(START, async move || {
                     let passed = call(route.upstream(), &route.destination.id()).await;
-                    if passed.as_ref().is_ok_and(|passed| *passed == route.is_allowed()) {
-                        break;
-                    }
-                    ensure!(Instant::now() < deadline, "the route {} is not ready: {passed:?}", route.key());
-                    tokio::time::sleep(PAUSE).await;
-                }
+                    let is_ready = passed.as_ref().is_ok_and(|passed| *passed == route.is_allowed());
+                    ensure!(is_ready, "the route {} is not ready: {passed:?}", route.key());
+                    Ok(())
+                })
+                .await?;
             }
             Ok(())
         })

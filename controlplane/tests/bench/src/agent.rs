@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
+use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use tempfile::TempDir;
-use weft_testkit::free_port;
+use weft_testkit::{Process, free_port, try_until};
 
-use crate::{http, server_log};
+use crate::http::Connection;
 
 /// The server to measure, weft or Consul, with the path of its binary.
 pub(crate) enum AgentBinary {
@@ -32,13 +33,10 @@ impl AgentBinary {
 
 /// A running server; killed when dropped.
 pub(crate) struct Agent {
-    child: Child,
+    process: Process,
     pub(crate) http: SocketAddr,
     pub(crate) grpc: SocketAddr,
     pub(crate) dns: SocketAddr,
-    command: PathBuf,
-    arguments: Vec<String>,
-    log: PathBuf,
     _data: TempDir,
 }
 
@@ -53,7 +51,7 @@ impl Agent {
         let config = data.path().join("limits.json");
         std::fs::write(&config, r#"{"limits": {"http_max_conns_per_client": 15000}}"#)?;
         let config = config.display();
-        let (command, text) = match binary {
+        let (program, text) = match binary {
             AgentBinary::Weft(path) => (
                 path,
                 format!(
@@ -67,17 +65,12 @@ impl Agent {
                 ),
             ),
         };
-        let arguments: Vec<String> = text.split(' ').map(str::to_owned).collect();
         let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let log = data.path().join("log");
         let agent = Self {
-            child: spawn(command, &arguments, &log)?,
+            process: Process::start(binary.name(), Command::new(program).args(text.split(' ')), data.path()),
             http: address(http),
             grpc: address(grpc),
             dns: address(dns),
-            command: command.clone(),
-            arguments,
-            log,
             _data: data,
         };
         agent.wait_ready().await?;
@@ -85,35 +78,24 @@ impl Agent {
     }
 
     /// Kills the server, restarts it on the same data, and returns the time until it is the leader.
-    pub(crate) async fn restart(&mut self) -> anyhow::Result<std::time::Duration> {
-        self.child.kill()?;
-        self.child.wait()?;
-        let start = std::time::Instant::now();
-        self.child = spawn(&self.command, &self.arguments, &self.log)?;
+    pub(crate) async fn restart(&mut self) -> anyhow::Result<Duration> {
+        self.process.kill();
+        let start = Instant::now();
+        self.process.restart();
         self.wait_ready().await?;
         Ok(start.elapsed())
     }
 
     async fn wait_ready(&self) -> anyhow::Result<()> {
-        http::wait_ready(self.http).await.with_context(|| server_log::last_lines(&self.log))
+        let has_leader = async || {
+            let (_, leader) = Connection::open(self.http).await?.get("/v1/status/leader").await?;
+            ensure!(leader.as_str().is_some_and(|leader| !leader.is_empty()), "{} has no leader", self.http);
+            Ok(())
+        };
+        try_until(Duration::from_secs(30), has_leader).await.with_context(|| self.process.end_of_log())
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.id()
     }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        // Killing fails if the process has exited already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
-fn spawn(program: &Path, arguments: &[String], log: &Path) -> anyhow::Result<Child> {
-    let mut command = Command::new(program);
-    command.args(arguments);
-    server_log::capture_output(&mut command, log)?;
-    command.spawn().with_context(|| format!("starting {}", program.display()))
 }

@@ -3,16 +3,15 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use weft_testkit::Subnet;
+use weft_testkit::{Process, Subnet, try_until};
 
 use crate::client::Client;
-use crate::server_log;
 use crate::stats::{cpu, resident_mib};
 
 /// The server software to measure, weft, Consul or etcd, with the path of its binary.
@@ -45,7 +44,7 @@ impl Product {
     }
 
     /// The command that starts server `number` of `servers`.
-    fn command(&self, subnet: &Subnet, number: u8, servers: u8, home: &Path) -> anyhow::Result<Command> {
+    fn command(&self, subnet: &Subnet, number: u8, servers: u8, home: &Path) -> Command {
         let ip = |number: u8| subnet.address(number);
         let me = ip(number);
         let data = home.join(format!("n{number}"));
@@ -87,23 +86,18 @@ impl Product {
         };
         let mut command = Command::new(program);
         command.args(text.split_whitespace());
-        server_log::capture_output(&mut command, &log(home, number))?;
-        Ok(command)
+        command
     }
 }
 
 /// The configuration file that all servers share.
 const SETTINGS: &str = "settings.json";
 
-fn log(home: &Path, number: u8) -> PathBuf {
-    home.join(format!("n{number}.log"))
-}
-
 /// A running cluster; its servers are killed when it is dropped.
 pub(crate) struct Cluster {
     pub(crate) product: Product,
     size: u8,
-    servers: Vec<Child>,
+    servers: Vec<Process>,
     home: TempDir,
     pub(crate) subnet: Subnet,
     token: Option<&'static str>,
@@ -129,31 +123,27 @@ impl Cluster {
         std::fs::write(home.path().join(SETTINGS), settings.to_string())?;
         let mut cluster = Self { product: product.clone(), size: servers, servers: Vec::new(), home, subnet, token };
         for number in 1..=servers {
-            cluster.servers.push(cluster.spawn(number)?);
+            let mut command = product.command(&cluster.subnet, number, servers, cluster.home());
+            cluster.servers.push(Process::start(&format!("n{number}"), &mut command, cluster.home.path()));
         }
-        for number in 1..=servers {
-            cluster.wait_ready(number, Duration::from_secs(60)).await?;
+        for place in 0..cluster.servers.len() {
+            cluster.wait_ready(place, Duration::from_secs(60)).await?;
         }
         Ok(cluster)
     }
 
-    fn spawn(&self, number: u8) -> anyhow::Result<Child> {
-        let mut command = self.product.command(&self.subnet, number, self.size, self.home.path())?;
-        command.spawn().with_context(|| format!("starting {}", self.product.name()))
-    }
+    async fn wait_ready(&self, place: usize, limit: Duration) -> anyhow::Result<()> {
+        let address = self.addresses()[place];
+        let write =
+            async || Client::open(&self.product, address).await?.with_token(self.token).put("ready", b"1").await;
 
-    async fn wait_ready(&self, number: u8, limit: Duration) -> anyhow::Result<()> {
-        let start = Instant::now();
-        while start.elapsed() < limit {
-            if let Ok(client) = Client::open(&self.product, self.product.address(&self.subnet, number)).await
-                && client.with_token(self.token).put("ready", b"1").await.is_ok()
-            {
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        let log = server_log::last_lines(&log(self.home.path(), number));
-        bail!("server {number} of {} accepts no writes after {limit:?}; {log}", self.product.name())
+        try_until(limit, write).await.with_context(|| {
+            format!(
+                "{} at {address} accepts no writes after {limit:?}; {}",
+                self.product.name(),
+                self.servers[place].end_of_log()
+            )
+        })
     }
 
     /// The addresses at which clients reach the servers, in order of the server numbers.
@@ -163,20 +153,20 @@ impl Cluster {
 
     /// The index of the leader in `addresses`.
     pub(crate) async fn leader(&self) -> anyhow::Result<usize> {
-        for _ in 0..200 {
+        try_until(Duration::from_secs(10), async || {
             for (place, address) in self.addresses().into_iter().enumerate() {
                 let Ok(mut client) = Client::open(&self.product, address).await else { continue };
                 if client.leads(address).await.unwrap_or(false) {
                     return Ok(place);
                 }
             }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        bail!("{} has no leader after 10 s", self.product.name())
+            bail!("{} has no leader after 10 s", self.product.name())
+        })
+        .await
     }
 
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.servers.iter().map(Child::id).collect()
+        self.servers.iter().map(Process::id).collect()
     }
 
     /// The folder with the data and the logs of the servers.
@@ -195,30 +185,15 @@ impl Cluster {
     }
 
     /// Kills one server with SIGKILL.
-    pub(crate) fn kill(&mut self, place: usize) -> anyhow::Result<()> {
-        let server = self.servers.get_mut(place).context("no such server")?;
-        server.kill()?;
-        server.wait()?;
-        Ok(())
+    pub(crate) fn kill(&mut self, place: usize) {
+        self.servers[place].kill();
     }
 
     /// Restarts a killed server on its data, and returns the time until it accepts writes.
     pub(crate) async fn restart(&mut self, place: usize) -> anyhow::Result<Duration> {
-        let number = u8::try_from(place)? + 1;
         let start = Instant::now();
-        let server = self.spawn(number)?;
-        *self.servers.get_mut(place).context("no such server")? = server;
-        self.wait_ready(number, Duration::from_secs(120)).await?;
+        self.servers[place].restart();
+        self.wait_ready(place, Duration::from_secs(120)).await?;
         Ok(start.elapsed())
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            // Killing fails if the process has exited already.
-            let _ = server.kill();
-            let _ = server.wait();
-        }
     }
 }

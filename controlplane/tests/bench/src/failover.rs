@@ -52,10 +52,12 @@ async fn one(cluster: &mut Cluster, leader: usize) -> anyhow::Result<Duration> {
     tokio::time::sleep(Duration::from_secs(1)).await;
     drain(&mut done);
     let killed = Instant::now();
-    cluster.kill(leader)?;
+    cluster.kill(leader);
+    // The leader may still have acknowledged a write that began before it was gone.
+    let gone = Instant::now();
     let passed = timeout(Duration::from_secs(60), async {
         while let Some((began, ended)) = done.recv().await {
-            if began > killed {
+            if began > gone {
                 return Some(ended);
             }
         }

@@ -32,7 +32,7 @@ pub(crate) async fn run(product: &Product, short: bool) -> anyhow::Result<()> {
     }
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
-    cluster.kill(follower)?;
+    cluster.kill(follower);
     let restart = cluster.restart(follower).await?;
     println!(
         "footprint {:7} {registered:6} instances: a killed follower accepts writes {restart:.2?} after its restart",

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
@@ -102,18 +101,4 @@ impl Connection {
     pub(crate) async fn put(&mut self, path: &str, body: &Value) -> anyhow::Result<()> {
         self.send("PUT", path, body.to_string()).await.map(drop)
     }
-}
-
-/// Waits until the server reports a leader.
-pub(crate) async fn wait_ready(address: SocketAddr) -> anyhow::Result<()> {
-    for _ in 0..600 {
-        if let Ok(mut connection) = Connection::open(address).await
-            && let Ok((_, Value::String(leader))) = connection.get("/v1/status/leader").await
-            && !leader.is_empty()
-        {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    bail!("{address} has no leader after 30 s")
 }

@@ -23,7 +23,6 @@ mod proxy;
 mod push;
 mod round_barrier;
 mod scale;
-mod server_log;
 mod stats;
 mod store;
 mod wake;

@@ -4,21 +4,21 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use anyhow::Context;
 use serde_json::json;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use weft_testkit::free_port;
+use weft_testkit::{Process, free_port, try_until};
 
 use super::catalog::token;
 use super::faults::{Fault, Faults};
 use super::servers::Servers;
 use crate::http::Connection;
-use crate::process::{self, Process};
+use crate::process;
 use crate::proxy::load::call_once;
 use crate::proxy::{Protocol, backend, envoy};
-use crate::server_log;
 
 const PAUSE: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(90);
@@ -51,14 +51,8 @@ impl RealProxies {
             let envoy = if number % 4 >= 2 { envoy } else { None };
             ring.proxies.push(start_proxy(servers, number, envoy).await?);
         }
-        let start = Instant::now();
         for (&entry, proxy) in entries.iter().zip(&ring.proxies) {
-            while let Err(error) = call_once(entry).await {
-                if start.elapsed() > START_TIMEOUT {
-                    return Err(error.context(server_log::last_lines(&proxy.log)));
-                }
-                sleep(Duration::from_millis(50)).await;
-            }
+            try_until(START_TIMEOUT, async || call_once(entry).await).await.with_context(|| proxy.end_of_log())?;
         }
         for (number, entry) in entries.into_iter().enumerate() {
             let delay = PAUSE.mul_f64(number as f64 / count as f64);
@@ -123,7 +117,11 @@ async fn start_proxy(servers: &Servers, number: usize, envoy: Option<&Path>) -> 
     } else {
         command.args(["--concurrency", "1", "--state-dir", ""]);
     }
-    Process::start(command, files.with_extension("log"), |command| Ok(command.spawn()?))
+
+    let mut proxy = Process::start(&service, &mut command, servers.cluster.home());
+    // A benchmark may combine any release of weft with any Envoy.
+    proxy.expect_complaint("");
+    Ok(proxy)
 }
 
 async fn keep_calling(number: usize, entry: SocketAddr, delay: Duration, calls: Arc<AtomicUsize>, faults: Faults) {

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
-use weft_testkit::Subnet;
+use weft_testkit::{Subnet, try_until};
 
 use super::catalog::{Catalog, name, token};
 use crate::cluster::{Cluster, Product};
@@ -152,15 +152,12 @@ impl Servers {
 
     /// Waits until the leader has created the CA.
     pub(super) async fn trust_domain(&self) -> anyhow::Result<String> {
-        for _ in 0..200 {
-            if let Ok((_, roots)) = self.leader().await?.get("/v1/connect/ca/roots").await
-                && let Some(domain) = roots["TrustDomain"].as_str().filter(|domain| !domain.is_empty())
-            {
-                return Ok(domain.to_owned());
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        anyhow::bail!("the servers have no CA after 10 s")
+        try_until(Duration::from_secs(10), async || {
+            let (_, roots) = self.leader().await?.get("/v1/connect/ca/roots").await?;
+            let domain = roots["TrustDomain"].as_str().filter(|domain| !domain.is_empty());
+            domain.map(str::to_owned).context("the servers have no CA after 10 s")
+        })
+        .await
     }
 }
 

@@ -262,7 +262,7 @@ impl Run {
     async fn kill_leader(&mut self) -> anyhow::Result<()> {
         self.probe = None;
         let leader = self.servers.cluster.leader().await?;
-        self.sidecars.expect_kill(leader, || self.servers.cluster.kill(leader))?;
+        self.sidecars.expect_kill(leader, || self.servers.cluster.kill(leader));
         let down = self.servers.cluster.restart(leader).await?;
         println!("mesh   the killed server accepts writes after {down:.1?}");
         print_servers(&self.servers);

@@ -1,10 +1,12 @@
 //! Separate CPU cores for the load generator and the proxies, so that neither takes CPU time from the other.
 
-use std::process::{Child, Command};
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::Context;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use tokio::runtime::{self, Runtime};
+use weft_testkit::Process;
 
 /// One core for callers and backends, and one for all proxies. On a machine with one core they share it.
 #[derive(Clone, Copy)]
@@ -31,11 +33,11 @@ impl Cores {
     }
 
     /// Starts a process on the proxies' core. A process inherits the CPU affinity of the thread that starts it.
-    pub(super) fn spawn_proxy(&self, command: &mut Command) -> anyhow::Result<Child> {
+    pub(super) fn start_proxy(&self, name: &str, command: &mut Command, home: &Path) -> anyhow::Result<Process> {
         sched_setaffinity(None, &self.proxies)?;
-        let child = command.spawn();
+        let process = Process::start(name, command, home);
         sched_setaffinity(None, &self.all)?;
-        child.with_context(|| format!("starting {}", command.get_program().display()))
+        Ok(process)
     }
 }
 

@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use serde_json::json;
-use weft_testkit::free_port;
+use weft_testkit::{Process, free_port, try_until};
 
 use super::cores::Cores;
 use super::entry::Entry;
@@ -15,8 +15,7 @@ use super::load::Caller;
 use super::{Protocol, envoy, hand_configured, haproxy, loopback};
 use crate::agent::Agent;
 use crate::http::Connection;
-use crate::process::Process;
-use crate::{server_log, stats};
+use crate::stats;
 
 /// The time limit for the first successful call through a new pair of sidecars.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -143,9 +142,11 @@ impl Pair {
         home: &Path,
     ) -> anyhow::Result<Self> {
         let mut pair = Self { proxies: Vec::new(), name: name.clone(), entry, idle_mib: 0.0 };
-        for (number, command) in commands.into_iter().enumerate() {
-            let log = home.join(format!("{name}-{number}.log"));
-            pair.proxies.push(Process::start(command, log, |command| setup.cores.spawn_proxy(command))?);
+        for (number, mut command) in commands.into_iter().enumerate() {
+            let mut proxy = setup.cores.start_proxy(&format!("{name}-{number}"), &mut command, home)?;
+            // A benchmark may combine any release of weft with any Envoy.
+            proxy.expect_complaint("");
+            pair.proxies.push(proxy);
         }
         pair.wait_ready(protocol).await?;
         pair.idle_mib = pair.memory_mib();
@@ -153,24 +154,18 @@ impl Pair {
     }
 
     async fn wait_ready(&self, protocol: Protocol) -> anyhow::Result<()> {
-        let start = Instant::now();
-        while let Err(refusal) = Caller::open(protocol, self.entry.clone()).await {
-            if start.elapsed() > START_TIMEOUT {
-                let logs: Vec<_> = self.proxies.iter().map(|proxy| server_log::last_lines(&proxy.log)).collect();
-                return Err(refusal.context(logs.join("\n")));
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let logs = || Vec::from_iter(self.proxies.iter().map(Process::end_of_log)).join("\n");
+        try_until(START_TIMEOUT, async || Caller::open(protocol, self.entry.clone()).await).await.with_context(logs)?;
         Ok(())
     }
 
     pub(super) fn memory_mib(&self) -> f64 {
-        self.proxies.iter().map(|proxy| stats::anonymous_mib(proxy.child.id())).sum()
+        self.proxies.iter().map(|proxy| stats::anonymous_mib(proxy.id())).sum()
     }
 
     /// CPU time that both proxies have used, with their helper processes.
     pub(super) fn cpu(&self) -> Duration {
-        self.proxies.iter().flat_map(|proxy| stats::with_children(proxy.child.id())).map(stats::cpu).sum()
+        self.proxies.iter().flat_map(|proxy| stats::with_children(proxy.id())).map(stats::cpu).sum()
     }
 }
 
