@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs a group of tests that `make test` leaves out, with the programs that it needs. .ci/checks.toml describes the groups.
-# usage: test-group.sh slow|slow-and-longest|measuring|year|deadlines|gateways|real-servers|flood
+# usage: test-group.sh slow|slow-and-longest|measuring|year|deadlines|gateways|envoy-versions|real-servers|flood
 #        test-group.sh teams|drawn-hosts SEEDS
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -11,6 +11,18 @@ year='test(/^year::/)'
 longest='test(/the_log_equals_its_model_with_many_seeds|thousands_of_long_lists/)'
 gateways='binary(federation_calls) | (binary(cluster) & test(/^peering::|::sealing::/))
     | (binary(e2e) & test(/gateway|^timeouts::|^answers_agree::/))'
+
+# Envoy gets each kind of bootstrap and resource in these tests: all golden files, and the e2e tests that have it in their
+# name, except for those that take long and add no kind.
+long='test(/^(built_in_proxy|canaries|changes|edges|namespaces|real_hosts|suggested_fixes|transparent_machine)|_agree::/)
+    | test(/asks_for_its|moves_a_canary|leaves_failing|limits_requests|does_not_recognize|built_in|wefts_proxy/)'
+with_envoy="test(/^envoy::accepts::/) | (binary(commands) & test(/^bootstrap::/))
+    | (binary(federation_calls) & test(/^addresses::/))
+    | (binary(e2e) & test(/envoy|^(extensions|secure_xds|tracing)::|^protocols::http_over_/) & not ($long))"
+# Faults of the oldest Envoy: its build crashes in a WebAssembly module, it drops the headers of a refusal by an HTTP
+# authorization service, it records spans for calls of the advisor, and it stops serving a site's certificate after it has
+# rejected the renewal.
+not_with_oldest='test(/^extensions::(envoy_runs|no_request)|asks_an_http_service|the_extension_ext_authz|continue_w3c|::renewals::/)'
 
 # Installs the other programs that the slow tests run, and exports their paths. Go builds h2spec and grpc-go.
 export_programs() {
@@ -58,6 +70,15 @@ case ${1:-} in
     year) ignored_tests "$year" --no-capture ;;
     deadlines) WEFT_DEADLINES=1 scripts/test.sh --test-threads 1 -E "binary(e2e) & test(/^($(timed_modules))::/)" ;;
     gateways) for proxies in weft envoy swapped; do WEFT_PROXIES=$proxies scripts/test.sh -E "$gateways"; done ;;
+    envoy-versions)
+        oldest=$(scripts/envoy.sh oldest)
+        newest=$(scripts/envoy.sh newest)
+        binaries=(--test xds --test commands --test federation_calls --test e2e)
+        status=0
+        WEFT_ENVOY=$oldest scripts/test.sh "${binaries[@]}" -E "($with_envoy) - $not_with_oldest" || status=$?
+        WEFT_ENVOY=$newest scripts/test.sh "${binaries[@]}" -E "$with_envoy" || status=$?
+        exit $status
+        ;;
     teams) with_seeds "${2:?expected the number of seeds}" --run-ignored only -E 'test(teams::actions::)' ;;
     drawn-hosts) with_seeds "${2:?expected the number of seeds}" -E 'test(real_hosts::a_drawn_host)' ;;
     real-servers)
