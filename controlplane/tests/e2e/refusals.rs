@@ -11,7 +11,7 @@ use weft_proto::envoy::access_log_service::stream_access_logs_message::Identifie
 use weft_proto::envoy::core::Node;
 use weft_testkit::{
     Agent, Backend, BuiltInProxy, Handshake, Http1, Identity, Mesh, OtherAuthority, Plan, Process, Protocol, SECOND,
-    Scratch, Sidecar, binary, callee, free_port, run, until, until_ok,
+    Scratch, Sidecar, Xds, binary, callee, free_port, run, until, until_ok,
 };
 
 /// Waits until the agent has exactly these callers, rules and counts, and returns its answer.
@@ -44,7 +44,9 @@ async fn deny_admin(agent: &Agent) -> u64 {
 }
 
 async fn refused_requests(own: BuiltInProxy) -> (Mesh, u64) {
-    let mesh = Plan::of(Protocol::Http).denying().with_built_in(own).start().await;
+    // With this variant Envoy has no advisor, whose reports of slow requests would count as written logs too.
+    let plan = Plan::of(Protocol::Http).over(Xds::StateOfTheWorld);
+    let mesh = plan.denying().with_built_in(own).start().await;
     let forging = Backend::answering(|head, _| {
         let text = Bytes::from(format!("{:?}", head.headers.get("x-weft-rule")));
         Response::builder().status(403).header("x-weft-rule", "forged").body(Full::new(text)).unwrap()
