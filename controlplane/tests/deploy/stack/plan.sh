@@ -19,20 +19,23 @@ site() {
 }
 plan() { on app-1 weft transparent plan "$@" >"$work/plan"; }
 printed() { grep "^  $1" "$work/plan"; }
-# Prints the result of the next call of a unit.
+# Prints curl's verbose output for the next call of a unit.
 next_call() {
     : >"$work/app-1/root/srv/$1"
     until_ok test -s "$work/app-1/root/srv/$1"
     head -n 1 "$work/app-1/root/srv/$1"
 }
-stranger() { on server curl -sf -m 3 -o /dev/null "app-1:$1"; }
+stranger() { on server curl -sSf -m 3 -o /dev/null "app-1:$1"; }
+denied='reset by peer|Empty reply'
+# curl takes the sidecar's TLS alert for a response of HTTP/0.9.
+needs_tls='Received HTTP/0.9|reset by peer'
 
 prepare "$1"
 touch "$work/base/etc/cloud/cloud-init.disabled"
 # A process without an identity cannot reach a virtual address.
 cat >"$work/base/srv/call" <<'CALL'
 while :; do
-    curl -s -m 3 -o /dev/null -w '%{http_code}\n' "$(cat /srv/address || echo localhost)" >>"/srv/$1"
+    curl -sv -m 3 -o /dev/null "$(cat /srv/address || echo localhost)" 2>&1 | paste -s >>"/srv/$1"
     sleep 0.5
 done
 CALL
@@ -42,6 +45,7 @@ on server sh -c 'weft init && systemctl enable --quiet --now weft' >/dev/null
 site shop-api 0.0.0.0 8080
 site private 127.0.0.1 8081
 site exporter 0.0.0.0 9100
+stranger 8080
 for caller in job@a-1 other; do unit $caller "sh /srv/call $caller"; done
 on app-1 nft 'add table inet host; add chain inet host input { type filter hook input priority 0; }; add rule inet host input tcp dport 23 drop'
 
@@ -56,7 +60,7 @@ on app-1 sh -ec "$(printed systemctl)" 2>/dev/null
 
 files() { on app-1 find /etc/weft.d /etc/systemd/system -type f | sort; }
 files >"$work/files"
-prints 'no such unit' on app-1 sh -ec "$(printed 'weft transparent' | sed s/other.service/missing.service/)"
+fails_with 'no such unit' on app-1 sh -ec "$(printed 'weft transparent' | sed s/other.service/missing.service/)"
 files | diff "$work/files" -
 say "a plan that fails leaves no file"
 
@@ -65,9 +69,9 @@ pids >"$work/pids"
 on app-1 sh -ec "$(printed 'weft transparent')" | sed 's/^/    /'
 until_ok prints '3 registered, none failing' admin 'weft status'
 on app-1 sh -c 'rm -f /etc/resolv.conf; echo nameserver 10.80.0.10 >/etc/resolv.conf; echo shop.virtual.consul >/srv/address'
-until_ok prints 200 next_call job@a-1
-prints 000 next_call other
-fails stranger 8080
+until_ok prints '200 OK' next_call job@a-1
+prints "$denied" next_call other
+fails_with "$needs_tls" stranger 8080
 stranger 9100
 say "two running units of root have their own identities"
 
@@ -76,21 +80,22 @@ on app-1 sh -c 'getent hosts shop.virtual.consul | cut -d " " -f 1 >/srv/address
 on app-1 systemctl kill --kill-whom=main -s STOP weft-transparent
 for _ in 1 2 3; do
     on app-1 systemctl restart job@a-1
-    prints 200 next_call job@a-1
+    prints '200 OK' next_call job@a-1
 done
 on app-1 systemctl kill --kill-whom=main -s CONT weft-transparent
 say "a unit that restarts has its identity at once"
 
 site blog 10.80.0.11 8082
+stranger 8082
 plan --skip exporter --name blog=team-a/blog
-prints 'weft machine grant app-1' on app-1 sh -ec "$(printed 'weft transparent')"
+fails_with 'weft machine grant app-1' on app-1 sh -ec "$(printed 'weft transparent')"
 admin "$(printed 'weft machine grant')"
 on app-1 sh -ec "$(printed 'weft transparent')" | sed 's/^/    /'
-fails stranger 8082
+fails_with "$needs_tls" stranger 8082
 admin 'weft intention create job team-a/blog' >/dev/null
 on app-1 sh -c 'echo blog.virtual.team-a.ns.consul >/srv/address'
 next_call job@a-1 >/dev/null
-until_ok prints 200 next_call job@a-1
+until_ok prints '200 OK' next_call job@a-1
 pids | diff "$work/pids" -
 prints 'nothing to add' on app-1 weft transparent plan --skip exporter
 say "a further service needs one grant, and no restart"
@@ -105,12 +110,13 @@ on app-1 systemctl enable --quiet nftables
 halt app-1
 boot app-1
 has_firewall
-until_ok prints 200 next_call job@a-1
-prints 000 next_call other
+until_ok prints '200 OK' next_call job@a-1
+prints "$denied" next_call other
 until_ok on app-1 weft transparent status
 save_firewall
+prints 'weft-transparent.conf$' files
 on app-1 weft transparent disable >/dev/null
-[ -z "$(on app-1 find /etc/systemd/system -name '*weft-transparent.conf')" ]
+prints_no 'weft-transparent.conf$' files
 stranger 8080
 say "the owners outlast a reboot, and disable removes their drop-ins"
 
