@@ -40,16 +40,23 @@ weft() { WEFT_HTTP_TOKEN_FILE=$work/server/management.token "$binary" "$@"; }
 configure() { weft config write - <<<"$1" >/dev/null; }
 set_mode() { configure "Kind = \"proxy-defaults\" Name = \"global\" MutualTLSMode = \"$1\""; }
 
-call_from() { curl -sSf -m 10 --interface "$1" "$([[ $1 = *:* ]] && echo '[fd80::2]' || echo 10.80.0.2):8080"; }
+# What curl's verbose output says if a sidecar closes the connection.
+closed='reset by peer|Empty reply'
+call_from() { curl -sSf -m 10 --interface "$1" "${@:2}" "$([[ $1 = *:* ]] && echo '[fd80::2]' || echo 10.80.0.2):8080"; }
 is_admitted() { prints "^$1\$" call_from "$1"; }
-is_refused() { fails call_from "$1" 2>/dev/null; }
-firewall_holds() { is_admitted 10.80.0.5 && is_admitted fd80::5 && is_refused 10.80.0.9 && is_refused fd80::9; }
+# firewalld answers with an ICMP error, which only the verbose output names.
+is_filtered() { fails_with 'No route to host|Permission denied' call_from "$1" --verbose; }
+# curl takes the sidecar's TLS alert for a response of HTTP/0.9.
+needs_tls() { fails_with 'Received HTTP/0.9|reset by peer' call_from "$1" --verbose; }
+firewall_holds() { is_admitted 10.80.0.5 && is_admitted fd80::5 && is_filtered 10.80.0.9 && is_filtered fd80::9; }
 as_worker() { guest "systemd-run --quiet --wait --pipe --collect --uid worker --slice worker.slice $1"; }
 # `weft verify` probes as a slice only while a process runs in it.
 keep_worker_running() { guest 'systemd-run --quiet --uid worker --slice worker.slice sleep infinity'; }
-calls_outside() { as_worker 'curl -sf -m 20 -o /dev/null 10.80.0.77'; }
+call_outside() { as_worker 'curl -sSv -m 20 -o /dev/null 10.80.0.77'; }
+reaches_outside() { prints '200 OK' call_outside; }
+front_calls_api() { curl -sS -m 20 127.0.0.1:5000 "$@"; }
 mesh_works() {
-    prints '^10.80.0.1$' curl -sS -m 20 127.0.0.1:5000 && as_worker 'curl -sSf -m 20 -o /dev/null db.virtual.consul'
+    prints '^10.80.0.1$' front_calls_api && as_worker 'curl -sSf -m 20 -o /dev/null db.virtual.consul'
 }
 is_in_mesh() { until_ok guest 'weft transparent status'; until_ok mesh_works; }
 
@@ -64,7 +71,7 @@ firewalld_runs() { prints RUNNING firewalld get-property state; }
 hide_module() { guest "echo 'install $1 /bin/false' >/etc/modprobe.d/hidden.conf"; }
 unload_module() { hide_module "$1"; until_ok guest "[ ! -d /sys/module/$1 ] || rmmod $1"; }
 restore_module() { guest 'rm /etc/modprobe.d/hidden.conf'; }
-is_untouched() { guest 'nft list tables | grep weft; find /etc -name "*transparent*"; true' | diff /dev/null -; }
+traces() { guest 'nft list tables && find /etc -name "*transparent*"'; }
 
 start_mesh() {
     make_network
@@ -100,7 +107,7 @@ start_guest() {
     boot
     guest 'useradd --system api && useradd --system worker && dpkg -i /srv/weft_*.deb' >/dev/null
     guest 'systemctl enable --quiet --now api weft'
-    until_ok is_admitted 10.80.0.9
+    for caller in 10.80.0.9 fd80::9; do until_ok is_admitted $caller; done
     prints '^cgroup2fs$' guest 'stat -f -c %T /sys/fs/cgroup'
     say "$(guest 'uname -sr; dpkg-query -W nftables systemd firewalld' | tr '\t' ' ' | paste -sd ,)"
 }
@@ -114,17 +121,17 @@ missing_features_are_named_before_any_change() {
     local enable='weft transparent enable --owner worker=worker'
     for module in nf_tables nft_{ct,nat,chain_nat,redir,reject_inet,fib_inet,socket,dup_ipv4,dup_ipv6}; do
         unload_module "$module"
-        prints "kernel module.* $module" guest "$enable"
+        fails_with "kernel module.* $module" guest "$enable"
     done
     unload_module nft_redir
-    prints 'lacks redirection' guest 'weft connect redirect-traffic --proxy-uid 5678 --proxy-inbound-port 8080'
+    fails_with 'lacks redirection' guest 'weft connect redirect-traffic --proxy-uid 5678 --proxy-inbound-port 8080'
     restore_module
 
     if [ "$system" = oldest ]; then
-        prints 'nft 1\.0' guest "PATH=/opt/old-nft:\$PATH LD_LIBRARY_PATH=/opt/old-nft $enable"
-        prints 'Linux 5\.13' guest "$enable.slice"
+        fails_with 'nft 1\.0' guest "PATH=/opt/old-nft:\$PATH LD_LIBRARY_PATH=/opt/old-nft $enable"
+        fails_with 'Linux 5\.13' guest "$enable.slice"
     fi
-    is_untouched
+    prints_no 'weft|transparent' traces
 }
 
 a_pod_is_redirected_without_fib() {
@@ -147,14 +154,14 @@ service { name = "marked" port = 9 connect { sidecar_service { proxy { mode = "t
 HCL
     guest "systemd-run --quiet --unit marked weft connect proxy --sidecar-for marked $token"
     guest "$redirect --exclude-outbound-port 8300 $token"
-    until_ok calls_outside
+    until_ok reaches_outside
     prints fwmark guest 'ip rule'
 
     guest 'systemctl restart systemd-networkd'
-    until_ok guest '! ip rule | grep fwmark'
-    fails calls_outside
+    until_ok prints_no fwmark guest 'ip rule'
+    fails_with 'Connection timed out' call_outside
     guest "weft connect redirect-traffic --remove && systemctl stop marked && weft services deregister --id marked $token" >/dev/null
-    calls_outside
+    reaches_outside
 }
 
 firewalld_decides_as_before() {
@@ -165,6 +172,7 @@ firewalld_decides_as_before() {
     firewall_holds
 
     guest "weft transparent enable --owner worker=$owner" | sed 's/^/    /'
+    for trace in '^table inet weft' transparent; do prints "$trace" traces; done
     firewall_holds
     is_in_mesh
     firewalld call reload
@@ -174,15 +182,15 @@ firewalld_decides_as_before() {
 
 a_dead_application_refuses_connections() {
     guest 'systemctl stop api'
-    prints '^curl: \(7\)' call_from 10.80.0.5
+    fails_with 'Connection refused' call_from 10.80.0.5 --verbose
     guest 'systemctl start api'
     until_ok firewall_holds
 }
 
 verify_finds_a_way_around_the_sidecar() {
     set_mode strict
-    until_ok is_refused 10.80.0.5
-    is_refused fd80::5
+    until_ok needs_tls 10.80.0.5
+    needs_tls fd80::5
     keep_worker_running
     until_ok weft verify
 
@@ -210,8 +218,9 @@ paused_downloads_stay_within_the_memory_limit() {
 }
 
 the_first_call_after_a_boot_has_its_identity() {
+    reaches_outside
     configure 'Kind = "service-defaults" Name = "worker" Outside = "deny"'
-    until_ok fails calls_outside
+    until_ok fails_with "$closed" call_outside
     guest 'systemctl enable --quiet --no-reload first-calls'
     until_ok weft verify worker
     power_off
@@ -221,7 +230,7 @@ the_first_call_after_a_boot_has_its_identity() {
     until_ok guest 'systemctl is-active first-calls'
     prints '^000 200 $' guest 'cat /run/first-calls'
     is_in_mesh
-    is_refused 10.80.0.5
+    needs_tls 10.80.0.5
 }
 
 a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
@@ -233,16 +242,16 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
     until_ok prints 'lacks .*nft_dup_ipv4' guest 'weft transparent status'
     until_ok prints 'machine-fault' weft lint
     # The firewall now sees the sidecar's port, which it has not admitted so far.
-    fails curl -sf -m 5 127.0.0.1:5000
+    fails_with "$closed" front_calls_api --verbose
     add_rich_rule 'source address=10.80.0.1 port port=21000 protocol=tcp accept'
     until_ok mesh_works
-    is_refused 10.80.0.5
-    fails calls_outside
+    needs_tls 10.80.0.5
+    fails_with "$closed" call_outside
 
     # firewalld would admit a redirected connection from anybody.
     set_mode permissive
     until_ok weft proxies --wait 0 --service api
-    is_refused 10.80.0.9
+    is_filtered 10.80.0.9
     set_mode strict
 
     restore_module
@@ -269,7 +278,7 @@ disable_leaves_only_the_firewall() {
     guest 'weft transparent disable' >/dev/null
     guest 'nft list tables' | diff <(echo 'table inet firewalld') -
     is_admitted 10.80.0.5
-    is_refused 10.80.0.9
+    is_filtered 10.80.0.9
 }
 
 # Each step begins with the machine that the one before has left.
