@@ -13,15 +13,6 @@ fails_with() {
     fi
     grep -qE -- "$1" <<<"$output" || { printf 'expected a failure with /%s/, but got:\n%s\n' "$1" "$output" >&2; return 1; }
 }
-# Whether a command runs and fails. Prefer fails_with, unless the command answers only with its exit code, as grep does.
-fails() {
-    local status=0
-    "$@" || status=$?
-    case $status in
-        0) echo "expected a failure, but this succeeded: $*" >&2; return 1 ;;
-        126 | 127) echo "expected a failure, but this could not be started: $*" >&2; return 1 ;;
-    esac
-}
 # Runs a command until it succeeds, for up to a minute or `patience` seconds.
 until_ok() {
     local end=$((SECONDS + ${patience:-60}))
