@@ -52,6 +52,7 @@ install_rocksdb() {
 # built in the same folder for those of this one.
 forget_other_clone() {
     local record=$CARGO_TARGET_DIR/clone
+    flock 9
     [ "$(cat "$record" 2>/dev/null)" != "$(pwd -P)" ] || return 0
     mkdir -p "$CARGO_TARGET_DIR"
     find "$CARGO_TARGET_DIR" -maxdepth 5 -type d -path '*/.fingerprint/weft-*' \
@@ -62,5 +63,5 @@ forget_other_clone() {
 scripts/packages.sh "${packages[@]}"
 check_tools
 install_rust
-forget_other_clone
+forget_other_clone 9<scripts/env.sh
 install_rocksdb 9<scripts/rocksdb-download.sh
