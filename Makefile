@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests build-demo dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
+.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
 # Lists the targets that have a comment after `##`, under the headings that begin with `##@`.
 help:
@@ -23,7 +23,8 @@ help:
 
 ##@ Daily work
 
-demo: build-demo ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
+demo: setup ## run two services with sidecars, deny and allow calls; ONCE=1 exits at the end, PROXY=envoy uses Envoy
+	@$(ENV); $(BUILD) --bin weft --no-default-features
 	@$(ENV); PROXY='$(PROXY)'; [ "$$PROXY" != envoy ] || WEFT_ENVOY=$$(scripts/envoy.sh); export PROXY WEFT_ENVOY; WEFT_BIN=$$CARGO_TARGET_DIR/debug/weft deploy/demo/demo.sh $(if $(ONCE),--once)
 
 build: setup ## build the weft binary (dev profile) and print its path
@@ -83,9 +84,6 @@ setup: ## install missing build tools: Debian packages, Rust, the prebuilt Rocks
 
 build-tests: setup ## build the dev binaries and all tests
 	@$(ENV); $(BUILD) --bins --tests
-
-build-demo: setup ## build the dev binary without `weft k8s`, which is enough for the demo
-	@$(ENV); $(BUILD) --bin weft --no-default-features
 
 dist: setup ## build the binary for packages, reproducibly and with debug information, and print its path
 	@$(ENV); scripts/dist.sh weft; echo "built $$CARGO_TARGET_DIR/dist/stripped/weft"
