@@ -8,10 +8,11 @@ use weft_mesh::plan::ListenerForm;
 use weft_model::config_entry::Protocol;
 use weft_model::envoy::EnvoyVersion;
 use weft_model::intention::DefaultPolicy;
+use weft_proto::envoy::core::address::Address;
 use weft_proto::envoy::listener::Listener;
 use weft_proto::envoy::listener::filter::ConfigType;
 use weft_proto::google::protobuf::BoolValue;
-use weft_testkit::{envoy_version, validate_with_envoy};
+use weft_testkit::{Scratch, envoy_version, validate_with_envoy};
 use weft_xds::resources::{ProxyCompiler, to_json};
 use weft_xds::set::{Resource, ResourceSet, ResourceType};
 
@@ -21,10 +22,18 @@ use crate::resources::{authority, golden};
 
 #[tokio::test]
 async fn envoy_accepts_the_resources_of_every_golden_case() {
+    let scratch = Scratch::new();
     let envoy = Envoy::start();
+    // Envoy binds a Unix socket in spite of `bind_to_port`, and only root may write to the folder of a golden case.
+    let move_socket = |listener: &mut Listener| {
+        if let Some(Address::Pipe(pipe)) = listener.address.as_mut().and_then(|address| address.address.as_mut()) {
+            pipe.path = scratch.path().join(pipe.path.replace('/', "-")).display().to_string();
+        }
+    };
+
     let mut refused = Vec::new();
     for (name, set) in golden_sets(|compiler| compiler) {
-        if let Err(reason) = envoy.take(with_listeners(&set, |_| {})).await {
+        if let Err(reason) = envoy.take(with_listeners(&set, move_socket)).await {
             refused.push(format!("{name}: {reason}"));
         }
     }
@@ -61,7 +70,7 @@ async fn an_unknown_field_in_a_typed_config_fails_a_test() {
         let filter = listener.filter_chains[0].filters.last_mut().unwrap();
         let Some(ConfigType::TypedConfig(config)) = &mut filter.config_type else { panic!("{filter:?}") };
         // The field 2047 with the value 1.
-        config.value = [&config.value[..], &[0xf8, 0x7f, 1]].concat().into();
+        config.value = [&config.value[..], &[0xf8, 0x7f, 1]].concat();
     });
     Envoy::start().take(set).await.unwrap();
 }
