@@ -43,9 +43,7 @@ async fn deny_admin(agent: &Agent) -> u64 {
     until_in_force(agent).await
 }
 
-async fn refused_requests(own: BuiltInProxy) -> (Mesh, u64) {
-    // With this variant Envoy has no advisor, whose reports of slow requests would count as written logs too.
-    let plan = Plan::of(Protocol::Http).over(Xds::StateOfTheWorld);
+async fn refused_requests(plan: Plan, own: BuiltInProxy) -> (Mesh, u64) {
     let mesh = plan.denying().with_built_in(own).start().await;
     let forging = Backend::answering(|head, _| {
         let text = Bytes::from(format!("{:?}", head.headers.get("x-weft-rule")));
@@ -78,7 +76,11 @@ async fn refused_requests(own: BuiltInProxy) -> (Mesh, u64) {
 
 #[tokio::test]
 async fn envoy_names_the_rule_of_each_refused_request_and_reports_no_other() {
-    let (mesh, revision) = refused_requests(BuiltInProxy::Neither).await;
+    refused_requests(Plan::of(Protocol::Http), BuiltInProxy::Neither).await;
+
+    // With this variant Envoy has no advisor, whose reports of slow requests would count as written logs too.
+    let without_advisor = Plan::of(Protocol::Http).over(Xds::StateOfTheWorld);
+    let (mesh, revision) = refused_requests(without_advisor, BuiltInProxy::Neither).await;
     assert_eq!(mesh.api.envoy.stat("http.public_listener.rbac.rule_.shadow_denied").await, 300);
     assert_eq!(mesh.api.envoy.stat("access_logs.grpc_access_log.logs_written").await, 303);
     assert_eq!(mesh.web.stat("access_logs.grpc_access_log.logs_written").await, 0);
@@ -92,7 +94,7 @@ async fn envoy_names_the_rule_of_each_refused_request_and_reports_no_other() {
 
 #[tokio::test]
 async fn the_built_in_proxy_names_the_rule_of_each_refused_request() {
-    refused_requests(BuiltInProxy::Both).await;
+    refused_requests(Plan::of(Protocol::Http), BuiltInProxy::Both).await;
 }
 
 #[tokio::test]
