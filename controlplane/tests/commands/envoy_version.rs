@@ -1,8 +1,8 @@
-//! `weft connect envoy` refuses to start an Envoy that is too old.
+//! `weft connect envoy` asks Envoy for its version, and refuses to start one that is too old.
 
 use std::process::{Command, Stdio};
 
-use weft_testkit::binary;
+use weft_testkit::{Agent, Scratch, binary, callee, free_port, run};
 
 use crate::mock_agent::MockAgent;
 use crate::script::Exchange;
@@ -39,4 +39,16 @@ fn an_envoy_is_started_if_its_version_is_supported_or_newer() {
     let (error, code) = start("2.0.0");
     assert!(error.contains("Warning: envoy: Envoy 2.0.0 is newer"), "{error}");
     assert_eq!(code, Some(0));
+}
+
+/// Without this runtime guard, Envoy 1.40 loses responses. Scripts that were written for Consul name any version.
+#[tokio::test]
+async fn the_flag_for_envoys_version_changes_nothing() {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    agent.register(&callee("api", "api-1", free_port(), free_port())).await;
+
+    let flags = ["--sidecar-for", "api-1", "--http-addr", &agent.address(), "--envoy-version", "1.38.0"];
+    let printed = run(&[&["connect", "envoy", "--bootstrap"][..], &flags].concat()).await;
+    assert!(printed.stdout.contains("enable_send_rst_on_user_space_socket"), "{}", printed.stderr);
 }

@@ -17,12 +17,10 @@ fn release_in(output: &str) -> &str {
     output.split_once("version:").and_then(|(_, version)| version.split('/').nth(1)).unwrap_or_default()
 }
 
-/// The version for which the bootstrap is written: the release that the binary has `reported`, else the one that the
-/// user has `given`, else the newest. A release that is too old counts as unknown, because a script that was written
-/// for Consul may still name it.
-pub fn for_bootstrap(reported: Option<&str>, given: Option<&str>) -> EnvoyVersion {
-    let mut versions = [reported, given].into_iter().flatten().filter_map(EnvoyVersion::parse);
-    versions.find(|version| *version >= OLDEST).unwrap_or(NEWEST)
+/// The version for which the bootstrap is written: the release that the binary has reported, else the newest. An older
+/// Envoy only logs errors about the newest bootstrap, whereas the newest Envoy loses responses with an older one.
+pub fn for_bootstrap(reported: Option<&str>) -> EnvoyVersion {
+    reported.and_then(EnvoyVersion::parse).unwrap_or(NEWEST)
 }
 
 /// Refuses an Envoy version that is too old, and warns of one that is newer than the tested versions.
@@ -82,11 +80,9 @@ mod tests {
     }
 
     #[test]
-    fn the_bootstrap_is_for_the_first_usable_version_or_the_newest() {
-        assert_eq!(for_bootstrap(Some("1.37.2"), Some("1.40.0")), OLDEST);
-        assert_eq!(for_bootstrap(Some(""), Some("1.37.0")), OLDEST);
-        for given in [None, Some("1.29.4"), Some("latest")] {
-            assert_eq!(for_bootstrap(None, given), NEWEST);
-        }
+    fn the_bootstrap_is_for_the_reported_version_or_the_newest() {
+        assert_eq!(for_bootstrap(Some("1.37.2")), OLDEST);
+        assert_eq!(for_bootstrap(Some("")), NEWEST);
+        assert_eq!(for_bootstrap(None), NEWEST);
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::{Agent, Api, Process, Scratch, Xds, binary, envoy_binary, envoy_version, free_port, run, until_ok};
+use super::{Agent, Api, Process, Scratch, Xds, binary, envoy_binary, free_port, run, until_ok};
 
 const START: Duration = Duration::from_secs(30);
 /// Envoy's flags for one worker thread and no hot restart, so that many Envoys can run at the same time.
@@ -341,8 +341,8 @@ impl Sidecar {
 
 /// The output of `weft connect envoy --bootstrap` with these flags, for the Envoy of the tests.
 pub async fn envoy_bootstrap(flags: &[&str]) -> String {
-    let printed =
-        run(&[&["connect", "envoy", "--bootstrap", "--envoy-version", &envoy_version()], flags].concat()).await;
+    let envoy = envoy_binary().display().to_string();
+    let printed = run(&[&["connect", "envoy", "--bootstrap", "--envoy-binary", &envoy], flags].concat()).await;
     assert_eq!(printed.code, 0, "{}", printed.stderr);
     printed.stdout
 }

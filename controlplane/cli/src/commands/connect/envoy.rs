@@ -58,11 +58,11 @@ pub(crate) struct Envoy {
     /// File for the access log of the admin interface
     #[arg(long, value_name = "FILE", default_value = "/dev/null")]
     admin_access_log_path: String,
-    /// Envoy binary to run [default: envoy on PATH]
+    /// Envoy binary to run, or to write the bootstrap for [default: envoy on PATH]
     #[arg(long, value_name = "FILE")]
     envoy_binary: Option<String>,
-    /// Version of Envoy, with --bootstrap or --ignore-envoy-compatibility [default: the newest supported one]
-    #[arg(long, value_name = "VERSION")]
+    /// Accepted for compatibility with Consul: weft asks the binary for its version
+    #[arg(long, value_name = "VERSION", hide = true)]
     envoy_version: Option<String>,
     /// Skip the check of Envoy's version; the control plane still refuses versions that are too old
     #[arg(long)]
@@ -90,17 +90,20 @@ impl Envoy {
             return relay.run().await;
         }
 
-        let binary = non_empty(&self.envoy_binary).unwrap_or("envoy");
-        let release =
-            if self.bootstrap || self.ignore_envoy_compatibility { None } else { version::release_of(binary) };
-        let version = version::for_bootstrap(release.as_deref(), self.envoy_version.as_deref());
+        let named_binary = non_empty(&self.envoy_binary);
+        let binary = named_binary.unwrap_or("envoy");
+        // A printed bootstrap is often for another Envoy than the one on PATH, such as that of a container.
+        let release = if self.bootstrap && named_binary.is_none() { None } else { version::release_of(binary) };
+        let version = version::for_bootstrap(release.as_deref());
         let (bootstrap, children) =
             self.build(env, version).await.map_err(|failure| Failure::new(format!("==> {failure}")))?;
         if self.bootstrap {
             return output::finish(&bootstrap);
         }
 
-        if let Some(release) = &release {
+        if let Some(release) = &release
+            && !self.ignore_envoy_compatibility
+        {
             version::check(binary, release)?;
         }
         Err(start::replace_process(binary, &bootstrap, &self.extra, &children))
