@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use futures::future::BoxFuture;
 use rand::RngExt as _;
 use serde_json::json;
+use tokio::time::Instant;
 use weft_testkit::try_until;
 
 use super::session::Session;
@@ -36,8 +37,9 @@ impl Workload for MeshWorkload {
     /// Waits until every route passes or refuses calls as its intention says.
     fn prepare<'a>(&'a self, _: &'a mut Session) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
+            let start = Instant::now();
             for route in Route::all() {
-                try_until(START, async move || {
+                try_until(START.saturating_sub(start.elapsed()), async move || {
                     let passed = call(route.upstream(), &route.destination.id()).await;
                     let is_ready = passed.as_ref().is_ok_and(|passed| *passed == route.is_allowed());
                     ensure!(is_ready, "the route {} is not ready: {passed:?}", route.key());

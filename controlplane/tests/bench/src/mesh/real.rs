@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use serde_json::json;
@@ -51,8 +51,10 @@ impl RealProxies {
             let envoy = if number % 4 >= 2 { envoy } else { None };
             ring.proxies.push(start_proxy(servers, number, envoy).await?);
         }
+        let start = Instant::now();
         for (&entry, proxy) in entries.iter().zip(&ring.proxies) {
-            try_until(START_TIMEOUT, async || call_once(entry).await).await.with_context(|| proxy.end_of_log())?;
+            let time_left = START_TIMEOUT.saturating_sub(start.elapsed());
+            try_until(time_left, async || call_once(entry).await).await.with_context(|| proxy.end_of_log())?;
         }
         for (number, entry) in entries.into_iter().enumerate() {
             let delay = PAUSE.mul_f64(number as f64 / count as f64);

@@ -24,7 +24,7 @@ use crate::resources::{authority, golden};
 async fn envoy_accepts_the_resources_of_every_golden_case() {
     let scratch = Scratch::new();
     let envoy = Envoy::start();
-    // Envoy binds a Unix socket in spite of `bind_to_port`, and only root may write to the folder of a golden case.
+    // Envoy binds a Unix socket in spite of `bind_to_port`, and a golden case has one in /run, which only root may write.
     let move_socket = |listener: &mut Listener| {
         if let Some(Address::Pipe(pipe)) = listener.address.as_mut().and_then(|address| address.address.as_mut()) {
             pipe.path = scratch.path().join(pipe.path.replace('/', "-")).display().to_string();
