@@ -407,7 +407,8 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
     let has_feature = |name: &str| node.client_features.iter().any(|feature| feature == name);
 
     let key_holder = if has_feature(OWN_KEY) { KeyHolder::Proxy } else { KeyHolder::Agent };
-    let listeners = listener_form(node);
+    let envoy = weft_xds::ads::envoy_version(node);
+    let listeners = listener_form(node).for_envoy(envoy);
     let reports_plain_callers = if listeners == ListenerForm::BuiltInProxy {
         has_feature(weft_names::PLAIN_CALLERS_FEATURE)
     } else {
@@ -429,7 +430,7 @@ fn proxy_features(node: &envoy::core::Node) -> ProxyFeatures {
         revoked_search,
         has_ipv6,
         has_paths,
-        envoy: weft_xds::ads::envoy_version(node),
+        envoy,
     }
 }
 
@@ -465,7 +466,30 @@ fn identity(state: &State, proxy: &ProxyId) -> Result<ServiceName, StreamRefused
 
 #[cfg(test)]
 mod tests {
+    use weft_proto::envoy::core::node::UserAgentVersionType;
+    use weft_proto::google::protobuf;
+
     use super::*;
+
+    #[test]
+    fn the_listeners_of_an_advised_envoy_follow_the_version_that_it_reports() {
+        for (number, version, expected) in [
+            (8.0, "1.40.0", ListenerForm::Advised),
+            (8.0, "1.39.2", ListenerForm::AdvisedWithSpans),
+            (8.0, "devel", ListenerForm::Advised),
+            (7.0, "1.37.0", ListenerForm::Marking),
+        ] {
+            let form = protobuf::Value { kind: Some(Value::NumberValue(number)) };
+            let node = envoy::core::Node {
+                metadata: Some(protobuf::Struct { fields: [(LISTENER_FORM.to_owned(), form)].into() }),
+                user_agent_name: "envoy".to_owned(),
+                user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion(version.to_owned())),
+                ..envoy::core::Node::default()
+            };
+
+            assert_eq!(proxy_features(&node).listeners, expected, "form {number} with Envoy {version}");
+        }
+    }
 
     #[test]
     fn calls_keep_their_wire_format() {

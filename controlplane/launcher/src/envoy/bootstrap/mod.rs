@@ -78,9 +78,6 @@ pub(crate) const RELAY_CLUSTER: &str = "local_agent_relay";
 const RESET_GUARD: &str = "envoy.reloadable_features.enable_send_rst_on_user_space_socket";
 const RESET_GUARD_SINCE: EnvoyVersion = EnvoyVersion { major: 1, minor: 40 };
 
-/// The first version whose external processor has the field `emit_client_span`.
-const EMIT_CLIENT_SPAN_SINCE: EnvoyVersion = EnvoyVersion { major: 1, minor: 40 };
-
 /// Builds Envoy's bootstrap configuration.
 ///
 /// # Errors
@@ -203,11 +200,7 @@ fn node(proxy: &Proxy, settings: &EnvoySettings) -> Value {
 
 /// The number of the [form](weft_mesh::plan::ListenerForm) that Envoy's listeners keep for as long as it runs.
 fn listener_form(settings: &EnvoySettings) -> u32 {
-    match settings.advisor {
-        None => 7,
-        Some(_) if settings.version >= EMIT_CLIENT_SPAN_SINCE => 8,
-        Some(_) => 9,
-    }
+    if settings.advisor.is_some() { 8 } else { 7 }
 }
 
 /// The clusters and listeners that do not come over xDS: those for the control plane and for exposed admin pages, and the

@@ -2,6 +2,10 @@
 //! weft must not change the listeners of a running Envoy: it keeps the form that its bootstrap configuration asks for.
 
 use weft_model::config_entry::Protocol;
+use weft_model::envoy::EnvoyVersion;
+
+/// The first version whose external processor has the field `emit_client_span`.
+const EMIT_CLIENT_SPAN_SINCE: EnvoyVersion = EnvoyVersion { major: 1, minor: 40 };
 
 /// The form of the HTTP listeners of one proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,9 +62,17 @@ impl ListenerForm {
             5 => Self::Handshaking,
             6 => Self::Lean,
             7 => Self::Marking,
-            9 => Self::AdvisedWithSpans,
+            8 => Self::Advised,
             _ => Self::LATEST,
         }
+    }
+
+    /// The variant of this form that has only fields which this Envoy knows. The bootstrap configuration cannot choose
+    /// it, because that of a pod is written without the Envoy at hand.
+    #[must_use]
+    pub fn for_envoy(self, envoy: Option<EnvoyVersion>) -> Self {
+        let lacks_field = envoy.is_some_and(|version| version < EMIT_CLIENT_SPAN_SINCE);
+        if self == Self::Advised && lacks_field { Self::AdvisedWithSpans } else { self }
     }
 
     /// Whether listeners have all properties of [`Self::Tolerant`].

@@ -45,7 +45,7 @@ async fn envoy_accepts_the_resources_of_every_golden_case() {
 #[test]
 fn envoy_knows_every_field_of_the_golden_cases() {
     let mut sets = golden_sets(|compiler| compiler);
-    let latest = if envoy_version().as_str() < "1.40" { ListenerForm::AdvisedWithSpans } else { ListenerForm::LATEST };
+    let latest = ListenerForm::LATEST.for_envoy(EnvoyVersion::parse(&envoy_version()));
     sets.extend(golden_sets(|compiler| compiler.with_listeners(latest)));
 
     let mut resources = Map::new();
