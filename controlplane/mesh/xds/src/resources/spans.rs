@@ -52,7 +52,7 @@ pub(super) fn tracing(asked: &Asked, place: Place) -> Option<Tracing> {
 /// Turns off the tracer of a terminating gateway whose Envoy would write trace headers for services outside the mesh,
 /// and returns a notice if the gateway had one.
 pub(super) fn adapt_to(envoy: EnvoyVersion, parts: &mut BTreeSet<Part>) -> Option<Notice> {
-    if envoy >= NO_PROPAGATION_SINCE {
+    if envoy >= NO_PROPAGATION_SINCE || !parts.iter().any(is_of_gateway) {
         return None;
     }
 
@@ -67,6 +67,13 @@ pub(super) fn adapt_to(envoy: EnvoyVersion, parts: &mut BTreeSet<Part>) -> Optio
          upgrade to Envoy {NO_PROPAGATION_SINCE} or newer"
     );
     had_tracer.then(|| Notice::new("tracing", reason))
+}
+
+fn is_of_gateway(part: &Part) -> bool {
+    if let Part::Patched(patched) = part {
+        return is_of_gateway(&patched.part);
+    }
+    matches!(part, Part::Gateway(_))
 }
 
 /// Whether the part is the listener of a terminating gateway, and had a tracer.
