@@ -58,7 +58,7 @@ pub(crate) struct Envoy {
     /// File for the access log of the admin interface
     #[arg(long, value_name = "FILE", default_value = "/dev/null")]
     admin_access_log_path: String,
-    /// Envoy binary to run, or to write the bootstrap for [default: envoy on PATH]
+    /// Envoy binary to run instead of the one on PATH, or to write the bootstrap for
     #[arg(long, value_name = "FILE")]
     envoy_binary: Option<String>,
     /// Accepted for compatibility with Consul: weft asks the binary for its version
