@@ -20,9 +20,8 @@ with_envoy="test(/^envoy::accepts::/) | (binary(commands) & test(/^bootstrap::/)
     | (binary(federation_calls) & test(/^addresses::/))
     | (binary(e2e) & test(/envoy|^(extensions|secure_xds|tracing)::|^protocols::http_over_/) & not ($long))"
 # Faults of the oldest Envoy: its build crashes in a WebAssembly module, it drops the headers of a refusal by an HTTP
-# authorization service, it records spans for calls of the advisor, and it stops serving a site's certificate after it has
-# rejected the renewal.
-not_with_oldest='test(/^extensions::(envoy_runs|no_request)|asks_an_http_service|the_extension_ext_authz|continue_w3c|::renewals::/)'
+# authorization service, and it records spans for calls of the advisor.
+not_with_oldest='test(/^extensions::(envoy_runs|no_request)|asks_an_http_service|the_extension_ext_authz|continue_w3c/)'
 
 # Installs the other programs that the slow tests run, and exports their paths. Go builds h2spec and grpc-go.
 export_programs() {

@@ -65,6 +65,9 @@ async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: P
     }
     install(2, &second).await;
     until_served(ports, "copied", &second).await;
+    // The new relay gets one secret after the other, and can only keep a certificate that it has read.
+    until_reported(&agent, &[]).await;
+
     write(&scratch, "new", &second.issue("half.test"));
     shell(&scratch, "mv new.key half.key; mv new.pem later.pem").await.unwrap();
     write(&scratch, "stale", &issue_with(&second, "stale.test", expire));
@@ -80,8 +83,9 @@ async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: P
         until_served(ports, name, authority).await;
     }
 
-    // Neither a half-done renewal nor a missing agent holds up other renewals.
+    // A half-done renewal, a rejected one and a missing agent do not hold up other renewals.
     agent.kill();
+    write(&scratch, "stapled", &issue_with(&third, "stapled.test", demand));
     install(3, &third).await;
     for (name, ..) in WAYS {
         until_served(ports, name, &third).await;
@@ -89,6 +93,7 @@ async fn renewals_arrive_and_half_done_ones_keep_the_former_certificate(proxy: P
     until_served(ports, "half", &first).await;
     shell(&scratch, "cp later.pem half.pem").await.unwrap();
     until_served(ports, "half", &second).await;
+    until_served(ports, "stapled", if is_envoy { &first } else { &third }).await;
     assert_eq!(gateway.stat("listener_manager.listener_modified").await, 0);
 }
 

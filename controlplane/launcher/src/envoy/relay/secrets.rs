@@ -70,6 +70,12 @@ impl Secrets {
         renewals
     }
 
+    /// The response that brings the previous content back, if Envoy has rejected the renewal with this nonce.
+    pub(super) fn rollback(&self, nonce: &str) -> Option<DeltaDiscoveryResponse> {
+        let watched = self.watched.get(nonce.strip_prefix(RENEWAL)?)?;
+        watched.refusal.is_some().then(|| watched.renewal())
+    }
+
     /// Subscribes again to the secrets whose fault has changed. xDS can report a fault only in the answer to a response, and
     /// this request makes the control plane send one.
     pub(super) fn report_changed_faults(&mut self) -> Option<DeltaDiscoveryRequest> {
@@ -184,9 +190,6 @@ impl Watched {
     }
 
     /// Notes Envoy's answer to a renewal, and rolls the content back if Envoy has rejected it.
-    ///
-    /// Envoy stores even a secret that it rejects, which then breaks its listener. Reporting the refusal makes the control
-    /// plane send the secret again, and that response brings Envoy the previous content.
     fn note_answer(&mut self, error: Option<Status>) {
         if self.is_unanswered
             && let Some(error) = error

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use tokio::net::UnixListener;
 use tokio::sync::mpsc;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use tonic::{Request, Response, Status, Streaming};
 use weft_client::env::Env;
 use weft_client::{Tls, TlsSettings};
@@ -24,6 +24,8 @@ use weft_proxy_lite::ControlPlane;
 use super::secrets::Secrets;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long the relay waits for Envoy's answer to a renewal before it continues.
+const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The maximum size of a request. It is generous, because the control plane enforces a lower one.
 const REQUEST_MAX: usize = 64 << 20;
 
@@ -103,12 +105,15 @@ async fn relay(
     let first_request = next_message(&mut from_envoy).await?;
 
     // This comes before connecting, so that Envoy gets renewed certificates even while the control plane is down.
-    for renewal in secrets.begin_stream() {
-        let _ = to_envoy.send(Ok(renewal)).await;
-    }
+    let renewals = secrets.begin_stream();
+    let first_request = secrets.rewrite_request(first_request);
+    let later_requests = renew(renewals, secrets, &mut from_envoy, to_envoy).await?;
 
-    let opened = control_plane.open_ads(address, vec![secrets.rewrite_request(first_request)]).await;
+    let opened = control_plane.open_ads(address, vec![first_request]).await;
     let (to_agent, mut from_agent) = opened.map_err(|error| Status::unavailable(format!("{address}: {error:#}")))?;
+    for request in later_requests {
+        let _ = to_agent.send(request).await;
+    }
 
     let mut file_checks = interval(CHECK_EVERY);
     file_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -121,8 +126,9 @@ async fn relay(
                 let _ = to_envoy.send(Ok(secrets.rewrite_response(response?))).await;
             }
             _ = file_checks.tick() => {
-                for renewal in secrets.check_files() {
-                    let _ = to_envoy.send(Ok(renewal)).await;
+                let renewals = secrets.check_files();
+                for request in renew(renewals, secrets, &mut from_envoy, to_envoy).await? {
+                    let _ = to_agent.send(request).await;
                 }
             }
         }
@@ -132,6 +138,51 @@ async fn relay(
             let _ = to_agent.send(request).await;
         }
     }
+}
+
+/// Sends Envoy one renewal at a time, and returns the requests for the control plane that have arrived meanwhile.
+///
+/// Envoy stores even a secret that it rejects, and then rejects the other secrets of that listener too. So a rejected
+/// renewal is rolled back before the next one is sent.
+async fn renew(
+    renewals: Vec<DeltaDiscoveryResponse>,
+    secrets: &mut Secrets,
+    from_envoy: &mut Streaming<DeltaDiscoveryRequest>,
+    to_envoy: &Responses,
+) -> Result<Vec<DeltaDiscoveryRequest>, Status> {
+    let mut requests = Vec::new();
+    for renewal in renewals {
+        let nonce = renewal.nonce.clone();
+        requests.extend(exchange(renewal, secrets, from_envoy, to_envoy).await?);
+
+        if let Some(rollback) = secrets.rollback(&nonce) {
+            requests.extend(exchange(rollback, secrets, from_envoy, to_envoy).await?);
+        }
+    }
+    Ok(requests)
+}
+
+/// Sends Envoy a response, and returns its rewritten requests up to the answer.
+async fn exchange(
+    response: DeltaDiscoveryResponse,
+    secrets: &mut Secrets,
+    from_envoy: &mut Streaming<DeltaDiscoveryRequest>,
+    to_envoy: &Responses,
+) -> Result<Vec<DeltaDiscoveryRequest>, Status> {
+    let nonce = response.nonce.clone();
+    let _ = to_envoy.send(Ok(response)).await;
+
+    let deadline = Instant::now() + ANSWER_WITHIN;
+    let mut requests = Vec::new();
+    while let Ok(request) = timeout_at(deadline, next_message(from_envoy)).await {
+        let request = secrets.rewrite_request(request?);
+        let is_answer = request.response_nonce == nonce;
+        requests.push(request);
+        if is_answer {
+            break;
+        }
+    }
+    Ok(requests)
 }
 
 /// Reads a message. The regular end of the stream is an error with the status OK.
