@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
+.PHONY: help setup build build-tests dist linker-scripts package stack vm compose fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test coverage check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
 # Lists the targets that have a comment after `##`, under the headings that begin with `##@`.
 help:
@@ -76,6 +76,9 @@ gate: setup ## run the checks of a release that have not passed for today's code
 
 gate-status: setup ## list the checks of a release that have not passed for today's code
 	@$(ENV); scripts/checks/main.py status
+
+coverage: setup ## run the tests, and report which lines they and their processes have run; ONLY=mtls
+	@scripts/coverage.sh $(ONLY)
 
 ##@ Builds and releases
 
