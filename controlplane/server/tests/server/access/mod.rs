@@ -2,7 +2,11 @@
 //! `UPDATE_GOLDEN=1` rewrites that file, so review the difference.
 
 mod audit;
+mod auth_methods;
+mod machine_grants;
+mod permissions;
 mod secrets;
+mod tokens;
 mod views;
 
 use weft_settings::Flags;
@@ -49,6 +53,27 @@ async fn start() -> (Agent, Client, tempfile::TempDir) {
     let agent = Agent::start(weft_settings::load(&flags).unwrap()).await.unwrap();
     let client = Client::of(&agent);
     (agent, client, dir)
+}
+
+/// The flags of a server that denies by default and accepts other agents, with more settings in its `acl` block.
+fn flags_with(settings: &str) -> Flags {
+    let mut flags = Flags { node: Some("n1".into()), ..support::joinable() };
+    flags.hcl.push(format!(
+        r#"acl {{ enabled = true default_policy = "deny" tokens {{ initial_management = "{ROOT}" }} {settings} }}"#
+    ));
+    flags
+}
+
+async fn start_with(flags: &Flags) -> (Agent, Client) {
+    let agent = Agent::start(weft_settings::load(flags).unwrap()).await.unwrap();
+    let client = Client::of(&agent);
+    (agent, client)
+}
+
+/// Asserts that a request with the management token is refused for this reason.
+async fn assert_refused(client: &Client, verb: &str, path: &str, body: &Value, reason: &str) {
+    let answer = client.call(verb, &format!("{path}?token={ROOT}"), &body.to_string()).await;
+    assert!(answer.status >= 400 && answer.body.contains(reason), "{path} {body}: {} {}", answer.status, answer.body);
 }
 
 async fn as_root(client: &Client, verb: &str, path: &str, body: &Value) -> Value {
