@@ -1,5 +1,9 @@
 //! The agent's own tokens: set by the configuration or over the API, and saved if `enable_token_persistence` is on.
 
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -15,9 +19,10 @@ pub(super) struct AgentTokens {
     tokens: Mutex<Tokens>,
     of_machine: OnceLock<BTreeMap<AgentToken, Secret>>,
     saved_in: Option<PathBuf>,
+    /// Lets one request at a time set a token. It is a separate lock, so that readers never wait for the disk.
+    writer: Mutex<()>,
 }
 
-#[derive(Clone)]
 struct Tokens {
     all: BTreeMap<AgentToken, Secret>,
     /// Agent tokens set over the API. They take precedence over those in the configuration.
@@ -38,7 +43,12 @@ impl Tokens {
 impl AgentTokens {
     pub(super) fn open(configured: BTreeMap<AgentToken, Secret>, saved_in: Option<PathBuf>) -> anyhow::Result<Self> {
         let set_by_api = saved_in.as_deref().map(saved_tokens::read).transpose()?.unwrap_or_default();
-        Ok(Self { tokens: Mutex::new(Tokens::new(configured, set_by_api)), of_machine: OnceLock::new(), saved_in })
+        Ok(Self {
+            tokens: Mutex::new(Tokens::new(configured, set_by_api)),
+            of_machine: OnceLock::new(),
+            saved_in,
+            writer: Mutex::new(()),
+        })
     }
 
     /// Replaces the agent tokens of the configuration. Agent tokens set over the API keep precedence.
@@ -74,12 +84,16 @@ impl AgentTokens {
     }
 
     pub(super) fn set(&self, kind: AgentToken, token: Secret) -> Result<(), SetTokenError> {
-        let Tokens { all, mut set_by_api, .. } = self.tokens.lock().clone();
+        let _writer = self.writer.lock();
+        let mut set_by_api = self.tokens.lock().set_by_api.clone();
         set_by_api.insert(kind, token);
         if let Some(path) = &self.saved_in {
             saved_tokens::write(path, &set_by_api).map_err(SetTokenError::Persist)?;
         }
-        *self.tokens.lock() = Tokens::new(all, set_by_api);
+
+        // A reload may have changed the configured tokens during the write.
+        let mut tokens = self.tokens.lock();
+        *tokens = Tokens::new(tokens.all.clone(), set_by_api);
         Ok(())
     }
 }
