@@ -1,5 +1,8 @@
 //! Tests the resolution of ACL tokens.
 
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
 use uuid::Uuid;
 use weft_dns::AccessControl as _;
 use weft_host::access::{AccessControl as _, AgentToken, BearerName, UnknownToken};
@@ -10,7 +13,7 @@ use weft_model::{Command, Envelope, RequestId, Timestamp};
 use weft_settings::{Config, Flags, load};
 use weft_state::{State, apply, secret_hash};
 
-use super::Acl;
+use super::{Acl, Known, ResolveError, TokenSource};
 
 const NODE: &str = "n1";
 
@@ -146,4 +149,34 @@ fn the_recovery_token_is_limited_to_this_agent() {
 fn disabled_acls_allow_everything() {
     let off = Acl::new(&config("")).unwrap();
     assert!(off.bearer(&"whatever".into(), &State::default()).unwrap().authorizer.allows(&Permission::Snapshot));
+}
+
+struct UnreachableServers;
+
+impl TokenSource for UnreachableServers {
+    fn resolve(&self, _: Secret) -> BoxFuture<'static, Result<Option<Known>, ResolveError>> {
+        Box::pin(async { Err("no server answers".into()) })
+    }
+}
+
+#[tokio::test]
+async fn without_a_server_the_down_policy_decides_about_tokens_that_are_not_cached() {
+    for (down, default, secret, expected) in [
+        ("allow", "deny", "", Ok(true)),
+        ("allow", "deny", "s1", Ok(true)),
+        ("deny", "allow", "", Ok(false)),
+        ("deny", "allow", "s1", Err(UnknownToken)),
+        ("extend-cache", "allow", "", Ok(true)),
+        ("extend-cache", "deny", "", Ok(false)),
+        ("extend-cache", "allow", "s1", Err(UnknownToken)),
+    ] {
+        let settings = format!(r#"acl {{ enabled = true default_policy = "{default}" down_policy = "{down}" }}"#);
+        let acl = Acl::new(&config(&settings)).unwrap();
+        acl.resolve_with(Arc::new(UnreachableServers));
+        let token = Secret::from(secret);
+
+        assert_eq!(acl.prepare(&token).await.is_ok(), expected.is_ok(), "{settings} {secret:?}");
+        let may_write = acl.bearer(&token, &State::default()).map(|bearer| bearer.authorizer.allows(&write("web")));
+        assert_eq!(may_write, expected, "{settings} {secret:?}");
+    }
 }
