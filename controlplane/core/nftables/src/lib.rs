@@ -11,6 +11,8 @@ mod print;
 mod rule;
 mod script;
 mod table;
+#[cfg(test)]
+mod tests;
 mod values;
 
 pub use matches::{Comparison, Conntrack, Packets, Protocol, Side, any_of, none_of, not, packets};
