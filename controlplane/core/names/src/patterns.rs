@@ -67,10 +67,6 @@ fn name_but<'a>(names: impl Iterator<Item = &'a str>) -> String {
 /// A regular expression for every path segment except `words`. The expression branches on each byte, because RE2 has no
 /// negative lookahead.
 fn segment_but(words: Vec<&[u8]>) -> String {
-    if words.is_empty() {
-        return "[^/]*".to_owned();
-    }
-
     let mut by_first = BTreeMap::<u8, Vec<&[u8]>>::new();
     for (first, rest) in words.iter().filter_map(|word| word.split_first()) {
         by_first.entry(*first).or_default().push(rest);
@@ -143,6 +139,24 @@ mod tests {
         assert!(!any.is_match(&id("web").replace(".consul", "xconsul")));
         assert!(!any.is_match(&format!("spiffe://{DOMAIN}/agent/client/dc/dc1/id/n1")));
         assert!(!any.is_match(&format!("{}/x", id("web"))));
+    }
+
+    #[test]
+    fn a_wildcard_excludes_names_only_up_to_a_length() {
+        let at_limit = vec!["a".repeat(256); 64];
+        let beyond_limit = [at_limit.as_slice(), &["b".to_owned()]].concat();
+
+        for (wildcard, others, is_excluding) in [
+            ("*", at_limit.as_slice(), true),
+            ("*", &beyond_limit, false),
+            ("*", &["a".repeat(257)], false),
+            // The names of the namespaces count too.
+            ("*/*", &at_limit, false),
+            ("*/*", &at_limit[1..], true),
+        ] {
+            let pattern = services_but(wildcard, others, DOMAIN);
+            assert_eq!(pattern != service(wildcard, DOMAIN), is_excluding, "{wildcard} without {}", others.len());
+        }
     }
 
     proptest! {

@@ -189,3 +189,15 @@ fn envoy_reads_the_same_tags_from_the_prefix_of_an_upstream() {
     let tags = found(stats::upstream_tags(&["tcp", "http"]), &format!("tcp.{prefix}.downstream_cx_total"));
     assert_eq!(Some(tags), stats::of_upstream(&prefix));
 }
+
+#[test]
+fn a_place_is_either_internal_or_external() {
+    assert_eq!(Place::split("web.default.dc1.internal.1-2.consul"), Some(("web.default", dc1(), DOMAIN)));
+    assert_eq!(Place::split("web.default.east.external.1-2.consul"), Some(("web.default", east(), DOMAIN)));
+    assert_eq!(Place::split("web.default.dc1.other.1-2.consul"), None);
+}
+
+#[test]
+fn a_missing_server_name_is_not_hashed() {
+    assert_eq!(server_name::for_tls(""), "");
+}

@@ -120,3 +120,22 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn only_services_of_one_trust_domain_and_datacenter_share_a_cluster() {
+    let web = format!("spiffe://{UUID}.consul/ns/default/dc/dc1/svc/web");
+    let agent = format!("spiffe://{UUID}.consul/agent/client/dc/dc1/id/n1");
+
+    for (other, expected) in [
+        (web.replace("web", "db"), true),
+        (web.replace("default", "shop"), true),
+        (web.replace("dc1", "dc2"), false),
+        (web.replace("3097", "4097"), false),
+        (agent.clone(), false),
+        ("web".to_owned(), false),
+    ] {
+        assert_eq!([is_same_cluster(&web, &other), is_same_cluster(&other, &web)], [expected; 2], "{other}");
+    }
+    assert!(!is_same_cluster(&agent, &agent));
+    assert!(!is_same_cluster("", ""));
+}
