@@ -1,5 +1,7 @@
 //! Compares the whole rulesets of redirected namespaces and pods with `testdata/nftables`. `UPDATE_GOLDEN=1` rewrites the files.
 
+mod options;
+
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -15,6 +17,21 @@ pub(crate) fn assert_golden(name: &str, script: &Script) {
         fs::write(&golden, &text).unwrap();
     }
     assert_eq!(fs::read_to_string(&golden).unwrap_or_default(), text, "{}", golden.display());
+}
+
+/// How a rule matches the first packet of a TCP connection.
+const SYN: &str = "tcp flags & (syn | ack) == syn";
+
+/// The rules of all chains with this name, with `SYN` in place of that long match.
+pub(crate) fn rules_of(script: &Script, chain: &str) -> Vec<String> {
+    let text = script.to_string().replace(&format!("{SYN} | ack"), "SYN-ACK").replace(SYN, "SYN");
+
+    let mut rules = Vec::new();
+    for rest in text.split(&format!("chain {chain} {{\n")).skip(1) {
+        let lines = rest.lines().map(str::trim).take_while(|line| *line != "}");
+        rules.extend(lines.filter(|line| !line.starts_with("type ")).map(str::to_owned));
+    }
+    rules
 }
 
 fn plain() -> Redirection {

@@ -1,5 +1,9 @@
 //! Compares the whole rulesets of transparent machines with `testdata/nftables`. `UPDATE_GOLDEN=1` rewrites the files.
 
+mod installation;
+mod neighbours;
+mod unavailable;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
