@@ -1,5 +1,7 @@
 //! Which rules of iptables stop `enable`, and which do not.
 
+mod listings;
+
 use super::conflicts::{Host, ServicePort, find};
 use super::ruleset::{Ruleset, Sender};
 use super::{evasion, iptables};
@@ -29,6 +31,8 @@ fn rules_that_keep_their_effect_pass() {
         "INPUT -i lo -j ACCEPT; INPUT -p tcp --dports 22,5000:5010 -j ACCEPT; INPUT -j DROP",
         "INPUT -p tcp --dport 5000 -j own; own -s 10.0.0.9/32 -j REJECT; own -j RETURN",
         "OUTPUT -m owner --uid-owner 1001 -d 10.0.0.0/8 -j REJECT",
+        "OUTPUT --gid-owner 8 -d 127.0.0.0/8 -j REJECT",
+        "INPUT -j own; own -s 127.0.0.0/8 -j RETURN; own -j DROP",
         "OUTPUT -p tcp --dport 25 -j REJECT; OUTPUT -p udp -j DROP",
         "OUTPUT -m comment --comment \"not -j DROP\" -j LOG",
         "OUTPUT --uid-owner 900 -j ACCEPT; OUTPUT -o lo -j ACCEPT; OUTPUT -p tcp --dport 443 -j ACCEPT; OUTPUT -j DROP",
@@ -49,6 +53,15 @@ fn other_rules_are_named_with_their_fix() {
         ("INPUT -i lo -j ACCEPT; INPUT -p tcp --dport 21000 -j ACCEPT; INPUT -j DROP", "calls at port 5000"),
         ("OUTPUT -p tcp --dport 25 -m owner ! --uid-owner 1001 -j REJECT", ADMIT),
         ("OUTPUT -d 10.0.0.0/8 -j own; own -p tcp --dport 443 -j RETURN; own -j DROP", ADMIT),
+        (
+            "OUTPUT -p tcp --dport 25 -j own; own --gid-owner 8 -j RETURN; own --uid-owner 1001 -j ACCEPT; own -j DROP",
+            ADMIT,
+        ),
+        ("OUTPUT --gid-owner 8 -j MARK --set-xmark 0x1", "by its user"),
+        (
+            "OUTPUT -o eth0 -j DNAT --to-destination 10.2.0.1; OUTPUT -d 10.2.0.1/32 --uid-owner 1001 -j DROP",
+            "around the filters",
+        ),
         ("OUTPUT -o eth0 -d 127.0.0.0/8 -j DROP", ADMIT),
         ("INPUT --ctstate DNAT -j ACCEPT; INPUT -s 10.0.0.0/8 --dport 5000 -j DROP", "Exclude loopback"),
         ("OUTPUT --uid-owner 1001 -j MARK --set-xmark 0x1", "by its user"),
