@@ -55,7 +55,7 @@ fn last_author(agent: &Agent) -> (Option<Author>, String) {
 }
 
 /// ACLs under which every request has the token [`ACCESSOR`] and may do everything.
-struct OneToken;
+pub(crate) struct OneToken;
 
 impl AccessControl for OneToken {
     fn enabled(&self) -> bool {

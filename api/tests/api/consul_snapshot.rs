@@ -32,6 +32,7 @@ const CONFIG_ENTRY: u8 = 22;
 const ROLE: u8 = 23;
 const BINDING_RULE: u8 = 25;
 const AUTH_METHOD: u8 = 27;
+const VIRTUAL_IP: u8 = 32;
 const NAMESPACE: u8 = 65;
 const PARTITION: u8 = 69;
 
@@ -101,6 +102,33 @@ fn entries_are_taken_in_any_order_with_the_zeros_that_are_set() {
     assert!(stored(&state, Kind::ServiceSplitter, "web").contains("33.33,"));
     assert!(stored(&state, Kind::ProxyDefaults, "global").contains(r#""local_request_timeout_ms":0"#));
     assert!(stored(&state, Kind::ServiceDefaults, "db").contains(r#""EnforcingConsecutive5xx":0"#));
+}
+
+#[test]
+fn manual_virtual_ips_are_kept_or_reported_as_lost() {
+    let assigned = |name: &str, addresses: &[&str]| {
+        record(VIRTUAL_IP, json!({"Service": {"ServiceName": {"Name": name}}, "ManualIPs": addresses}))
+    };
+    let (state, report) = converted(&[
+        assigned("web", &["10.0.0.1", "10.0.0.2"]),
+        assigned("db", &["10.0.0.3", "db.test"]),
+        assigned("absent", &["10.0.0.4"]),
+        assigned("automatic", &[]),
+        entry("service-resolver", json!({"Name": "web"})),
+        entry("service-resolver", json!({"Name": "db"})),
+    ]);
+
+    let view = StateView::new(&state);
+    let addresses = |name: &str| json!(view.chosen_ips(&name.into()));
+    assert_eq!(addresses("web"), json!(["10.0.0.1", "10.0.0.2"]));
+    assert_eq!(addresses("db"), json!([]));
+    assert_eq!(
+        lines(&report, Treatment::Lost),
+        [
+            "manual virtual IPs (db): ManualIPs: expected IP addresses",
+            "manual virtual IPs (absent): the service is not in weft's mesh yet: assign the addresses again then",
+        ]
+    );
 }
 
 #[test]

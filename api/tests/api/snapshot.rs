@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes};
 use axum::http::Request;
+use futures::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
 use support::Agent;
@@ -161,4 +162,32 @@ async fn without_a_leader_only_a_stale_snapshot_can_be_saved() {
     agent.leads.store(false, SeqCst);
     assert_eq!(save(&agent, "").await.0, 500);
     assert_eq!(save(&agent, "?stale").await.0, 200);
+}
+
+#[tokio::test]
+async fn a_large_upload_is_read_to_its_end_only_if_it_begins_as_an_archive() {
+    let agent = Agent::start().await;
+    // Random text keeps the archive large.
+    let value = String::from_iter((0..8000).map(|_| uuid::Uuid::new_v4().to_string()));
+    put(&agent, "k", &value).await;
+    let (_, archive) = save(&agent, "").await;
+    assert!(archive.len() > 100_000);
+    put(&agent, "k", "changed").await;
+
+    let upload = async |body: Body| {
+        let request = Request::put("/v1/snapshot").body(body).unwrap();
+        let response = timeout(Duration::from_secs(10), agent.router.clone().oneshot(request)).await.unwrap().unwrap();
+        String::from_utf8(response.into_body().collect().await.unwrap().to_bytes().into()).unwrap()
+    };
+    let in_pieces = |bytes: &[u8]| {
+        let pieces = Vec::from_iter(bytes.chunks(4096).map(Bytes::copy_from_slice));
+        stream::iter(pieces).map(Ok::<_, std::io::Error>)
+    };
+
+    let refusal = upload(Body::from_stream(in_pieces(value.as_bytes()).chain(stream::pending()))).await;
+    assert!(refusal.contains("gzip: invalid header"), "{refusal}");
+    assert_eq!(agent.get("/v1/kv/k?raw").await.text, "changed");
+
+    assert_eq!(upload(Body::from_stream(in_pieces(&archive))).await, "");
+    assert_eq!(agent.get("/v1/kv/k?raw").await.text, value);
 }
