@@ -1,4 +1,4 @@
-//! Rotation of the join secret, server by server, while clients write.
+//! The join secret: its rotation, server by server, while clients write, and the random one of a single server.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -60,4 +60,23 @@ async fn the_join_secret_is_rotated_without_downtime() {
     let joined = with_file(&cluster, cluster.setup(5), &[new]);
     cluster.add(joined);
     cluster.wait_formed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_server_that_acts_as_consul_keeps_its_random_secret() {
+    let mut cluster = Cluster::start(0);
+    let setup = Setup { more: vec!["--hcl=consul_compatibility = true".to_owned()], ..cluster.alone(1) };
+    let kept = setup.data_dir.join("join-secret");
+    cluster.add(setup);
+    cluster.servers[0].leader().await;
+    let secret = fs::read_to_string(&kept).unwrap();
+    assert_eq!(fs::metadata(&kept).unwrap().permissions().mode() & 0o777, 0o600);
+
+    cluster.servers[0].terminate().await;
+    cluster.servers[0].restart();
+    cluster.servers[0].leader().await;
+
+    let client = Setup { is_server: false, expect: 0, retry_join: vec![cluster.address(1)], ..cluster.alone(2) };
+    cluster.add(with_file(&cluster, client, &[&secret]));
+    cluster.servers[1].leader().await;
 }

@@ -2,6 +2,7 @@
 //! agents, upgrades, and errors at the start.
 #![allow(clippy::unwrap_used)]
 
+mod acl_commands;
 mod agent_files;
 mod agents;
 mod anti_entropy;

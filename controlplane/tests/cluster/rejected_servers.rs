@@ -73,3 +73,14 @@ async fn a_server_of_another_cluster_is_rejected() {
     let text = cluster.refusal(setup).await;
     assert!(text.contains("cluster") && text.contains("--retry-join"), "{text}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_with_the_node_id_of_a_live_one_is_rejected() {
+    let cluster = Cluster::formed(2).await;
+    let node = cluster.servers[0].get("/v1/catalog/node/n1").await;
+    let mut twin = cluster.setup(3);
+    twin.more.push(format!("--hcl=node_id = {}", node["Node"]["ID"]));
+
+    let text = cluster.refusal(twin).await;
+    assert!(text.contains("same node ID") && text.contains(&cluster.address(1)), "{text}");
+}

@@ -195,3 +195,45 @@ async fn a_wrong_primary_can_be_corrected() {
     }
     ok(server, "PUT", "/v1/config", &defaults("web", "http")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_impact_of_a_join_names_the_calls_that_the_primary_would_deny() {
+    let mut cluster = Cluster::start(0);
+    cluster.add(datacenter(&cluster, 1, "dc1", "default_intention_policy = \"deny\""));
+    cluster.add(datacenter(&cluster, 2, "dc2", ""));
+    let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
+    for (server, destination, action) in [
+        (&*dc1, "allowed", "allow"),
+        (&*dc1, "denied", "deny"),
+        (&*dc1, "*", "deny"),
+        (&*dc2, "denied", "allow"),
+        (&*dc2, "imported", "allow"),
+        (&*dc2, "*", "allow"),
+    ] {
+        let path = format!("/v1/connect/intentions/exact?source=web&destination={destination}");
+        server.put(&path, &json!({ "Action": action }).to_string()).await;
+    }
+
+    let upstreams = [("allowed", 5001), ("denied", 5002), ("imported", 5003), ("unlisted", 5004)]
+        .map(|(name, port)| json!({ "DestinationName": name, "LocalBindPort": port }));
+    let proxy = json!({ "DestinationServiceName": "web", "Upstreams": upstreams });
+    let sidecar = json!({ "Kind": "connect-proxy", "Name": "web-proxy", "Port": 21000, "Proxy": proxy });
+    ok(dc2, "PUT", "/v1/agent/service/register", &sidecar).await;
+
+    dc2.terminate().await;
+    dc2.setup.more.extend(["--hcl", "primary_datacenter = \"dc1\""].map(str::to_owned));
+    dc2.restart();
+    until(dc2, "/v1/weft/datacenters", |overview| reachable(overview) == 1).await;
+
+    for (imports, expected) in [(false, &["denied", "imported", "unlisted"][..]), (true, &["denied", "unlisted"])] {
+        let impact = dc2.get(&format!("/v1/weft/impact/join?import={imports}")).await;
+        let stopped = impact["Stopped"].as_array().unwrap();
+        let stopped_by = |reason: &str| {
+            let calls = stopped.iter().filter(|call| call["Reason"].as_str().unwrap().contains(reason));
+            Vec::from_iter(calls.map(|call| call["To"]["Service"].as_str().unwrap()))
+        };
+
+        assert_eq!(stopped_by("the intentions of dc1 deny"), expected, "{impact}");
+        assert_eq!(stopped_by("new certificates").len(), upstreams.len() - expected.len(), "{impact}");
+    }
+}

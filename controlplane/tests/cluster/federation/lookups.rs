@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use weft_testkit::{Server, until_ok};
 
 use super::{SECOND, federation, ok, until, weft};
+use crate::secured::Datacenter;
 
 /// The status of a DNS lookup, followed by the data of its answer records.
 async fn dig(server: &Server, name: &str, kind: &str) -> String {
@@ -72,4 +73,34 @@ async fn names_and_queries_lead_to_other_datacenters() {
     weft(&cluster.servers[2], "datacenter forget dc2").await.unwrap();
     assert_eq!(cluster.servers[2].get("/v1/catalog/datacenters").await, json!(["dc3", "dc1"]));
     assert_eq!(dc1.get("/v1/catalog/datacenters").await, json!(["dc1", "dc3"]));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn machines_look_up_names_only_in_datacenters_that_have_machines() {
+    let dc = Datacenter::start().await;
+    let dc2 = dc.secondary(2).await;
+    let machine = dc.join(dc.machine(3, "m1", &dc.token("m1").await, json!([]))).await;
+    let web = json!({ "Name": "web", "Address": "10.2.0.5" });
+    dc2.put(&format!("/v1/agent/service/register?token={}", dc.management), &web.to_string()).await;
+    let query = json!({ "Name": "far", "Service": { "Service": "web", "Failover": { "Datacenters": ["dc2"] } } });
+    ok(&dc.cluster.servers[0], "POST", &format!("/v1/query?token={}", dc.management), &query).await;
+
+    let until_answers = async |name: &str, wanted: &str| {
+        let look_up = async || {
+            let answer = dig(&machine, name, "A").await;
+            if answer == wanted { Ok(()) } else { Err(answer) }
+        };
+        until_ok(name, 5 * SECOND, look_up).await;
+    };
+    let names = ["web.service.dc2.consul", "far.query.consul"];
+
+    until_answers("n1.node.consul", &format!("NOERROR {}", dc.cluster.address(1))).await;
+    for name in names {
+        assert_eq!(dig(&machine, name, "A").await, "NXDOMAIN", "{name}");
+    }
+
+    let _other = dc.join(dc.machine(4, "m2", &dc.token("m2 --datacenter dc2").await, json!([]))).await;
+    for name in names {
+        until_answers(name, "NOERROR 10.2.0.5").await;
+    }
 }

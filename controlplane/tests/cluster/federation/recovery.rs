@@ -94,3 +94,19 @@ async fn a_secondary_learns_the_servers_of_a_primary_that_was_recovered_from_a_l
     cluster.servers[0].put("/v1/config", &defaults("since", "http").to_string()).await;
     until(&cluster.servers[3], DEFAULTS, |entries| names(entries) == ["since"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_isolated_copy_has_the_data_but_not_the_other_datacenters() {
+    let mut cluster = federation(2, "").await;
+    cluster.add(cluster.alone(3));
+    let [dc1, _, copy] = &cluster.servers[..] else { panic!("three servers") };
+    let file = dc1.setup.data_dir.with_extension("snap").display().to_string();
+    ok(dc1, "PUT", "/v1/config", &defaults("saved", "http")).await;
+    weft(dc1, &format!("snapshot save {file}")).await.unwrap();
+
+    until(copy, "/v1/connect/ca/roots", |roots| roots["Roots"][0].is_object()).await;
+    weft(copy, &format!("snapshot restore --isolated {file}")).await.unwrap();
+
+    assert_eq!(names(&copy.get(DEFAULTS).await), ["saved"]);
+    assert_eq!(copy.get("/v1/weft/datacenters").await["Others"], json!([]));
+}

@@ -1,4 +1,4 @@
-//! The keys of inline certificates are sealed in every datacenter, and gateways get them in clear text.
+//! Sealed secrets in a federation: the keys of inline certificates, which gateways get in clear text, and ACL tokens.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use weft_testkit::{Cluster, ProxyKind, Server, Sidecar, free_port, until_ok};
 
-use super::{SECOND, datacenter, ok, send, until};
+use super::{ACLS, SECOND, datacenter, ok, send, until};
 use crate::sealing::{files, key_file, ring, sealed_by};
 
 fn certificate(name: &str) -> Value {
@@ -103,5 +103,36 @@ async fn the_keys_of_certificates_are_sealed_in_all_datacenters_and_open_only_wi
     }
     for entry in [&old, &new] {
         assert_eq!(files_with_key(&cluster.servers[1], entry), Vec::<PathBuf>::new());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_token_of_a_secondary_reads_no_global_secret() {
+    let mut cluster = Cluster::start(0);
+    let key = key_file(&cluster, &[1]);
+    let revealing =
+        format!("--hcl=acl {{ reveal_secrets = true }} connect {{ ca_seal_key_file = \"{}\" }}", key.display());
+    for (number, name) in [(1, "dc1"), (2, "dc2")] {
+        let mut setup = datacenter(&cluster, number, name, &format!("primary_datacenter = \"dc1\"\n{ACLS}"));
+        setup.more.push(revealing.clone());
+        cluster.add(setup);
+    }
+    let [dc1, dc2] = &cluster.servers[..] else { panic!("two servers") };
+    until(dc2, "/v1/connect/ca/roots", |roots| roots["Roots"][0].is_object()).await;
+    until(dc2, "/v1/acl/token/self", Value::is_object).await;
+
+    let manager = |is_local: bool| json!({"Local": is_local, "Policies": [{"Name": "global-management"}]});
+    let global = ok(dc1, "PUT", "/v1/acl/token", &manager(false)).await;
+    let other_global = ok(dc1, "PUT", "/v1/acl/token", &manager(false)).await;
+    let local = ok(dc2, "PUT", "/v1/acl/token", &manager(true)).await;
+    let other_local = ok(dc2, "PUT", "/v1/acl/token", &manager(true)).await;
+
+    for (reader, token, is_shown) in
+        [(&other_global, &global, true), (&other_local, &local, true), (&local, &global, false)]
+    {
+        let accessor = token["AccessorID"].as_str().unwrap();
+        let secret = reader["SecretID"].as_str().unwrap();
+        let read = dc2.get(&format!("/v1/acl/token/{accessor}?token={secret}")).await;
+        assert_eq!(read["SecretID"] == token["SecretID"], is_shown, "{reader} reads {read}");
     }
 }
