@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use openraft::ChangeMembers;
 use tokio::time::{Instant, sleep};
 
 use crate::testing::{Cluster, PATIENCE, member, patient};
@@ -213,4 +215,33 @@ async fn contact_tells_whether_a_working_leader_is_known() {
         let contact = cluster.node(id).raft.contact();
         assert!(!contact.known_leader && contact.last_contact >= Duration::from_millis(900), "{id}: {contact:?}");
     }
+}
+
+#[tokio::test]
+async fn the_leader_finishes_a_change_that_was_left_in_joint_consensus() {
+    let cluster = Cluster::with(3, patient()).await;
+    let leader = cluster.leader().await;
+    // A change of a single voter needs no joint consensus.
+    let demoted = cluster.others(leader);
+    let node = cluster.node(leader);
+    let before = node.write("before").await.unwrap();
+
+    // Dropping the call after its first step leaves two sets of voters, as the crash of a leader does. The
+    // runtime has one thread, so a single poll cannot reach the second step.
+    let change = ChangeMembers::RemoveVoters(demoted.iter().copied().collect());
+    assert!(node.raft.core.raft.change_membership(change, true).now_or_never().is_none());
+
+    let until = Instant::now() + PATIENCE;
+    loop {
+        let state = node.raft.cluster_state();
+        let learners = state.members.iter().filter(|member| !member.voter).map(|member| member.id);
+        if !state.changing && Vec::from_iter(learners) == demoted {
+            break;
+        }
+        assert!(Instant::now() < until, "{state:?}");
+        sleep(Duration::from_millis(20)).await;
+    }
+
+    assert!(node.raft.cluster_state().config_index >= before + 2, "expected a joint and a final configuration");
+    node.write("after").await.unwrap();
 }
