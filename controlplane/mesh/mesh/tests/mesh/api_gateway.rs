@@ -1,12 +1,16 @@
 //! The routes of API gateways and the status conditions follow from the config entries alone.
 
 use serde_json::{Value, json};
+use weft_mesh::call::Router;
 use weft_mesh::gateway::{bind, conditions};
-use weft_mesh::{Mesh, Scope};
+use weft_mesh::plan::GatewayPart;
+use weft_mesh::{Mesh, Part, Scope};
 use weft_model::config_entry::{ConfigEntry, Kind};
 use weft_model::intention::DefaultPolicy;
 use weft_model::{Command, Envelope, RequestId, Timestamp};
 use weft_state::{State, StateView, apply};
+
+use crate::support::{cluster, plan_of, register};
 
 #[test]
 fn a_route_is_bound_to_the_listeners_that_fit() {
@@ -82,6 +86,48 @@ fn a_gateway_is_accepted_once_its_certificates_exist() {
     assert_eq!(after[..3], ["Accepted True Accepted", "ResolvedRefs True ResolvedRefs", "Conflicted False NoConflict"]);
 }
 
+#[test]
+fn a_tcp_listener_that_requires_a_jwt_is_closed() {
+    let required = json!({"JWT": {"Providers": [{"Name": "okta"}]}});
+    for (field, policy, is_closed) in
+        [("Default", &json!({}), false), ("Default", &required, true), ("Override", &required, true)]
+    {
+        let listener = json!({"Name": "db", "Port": 5432, "Protocol": "tcp", field: policy});
+        let mut state = cluster([
+            json!({"Kind": "service-defaults", "Name": "db", "Protocol": "tcp"}),
+            json!({"Kind": "api-gateway", "Name": "edge", "Listeners": [listener]}),
+            json!({"Kind": "tcp-route", "Name": "db", "Parents": [{"Name": "edge"}], "Services": [{"Name": "db"}]}),
+        ]);
+        register(&mut state, json!({"Kind": "api-gateway", "Name": "edge", "Port": 5432}));
+
+        let plan = plan_of(&state, "edge");
+        let is_listener =
+            |part: &Part| matches!(part, Part::Gateway(part) if matches!(**part, GatewayPart::Listener(_)));
+        let has_reason =
+            plan.notices.iter().any(|notice| notice.reason.contains("a JWT policy needs the protocol http"));
+        assert_eq!(plan.parts.iter().any(is_listener), !is_closed, "{listener}");
+        assert_eq!(has_reason, is_closed, "{:?}", plan.notices);
+    }
+}
+
+#[test]
+fn a_host_is_served_by_the_table_with_the_closest_pattern() {
+    let state = state([
+        http("wide", "internal", &[]),
+        http("longer", "internal", &["shop.b.test"]),
+        http("exact", "internal", &["a.b.test"]),
+    ]);
+    let view = StateView::new(&state);
+    let router = Router::new(&view);
+    let tables = router.tables(router.gateway_calls().first().unwrap()).unwrap();
+
+    for (host, expected) in [("a.b.test", "a.b.test"), ("shop.b.test", "shop.b.test"), ("c.test", "*")] {
+        let serving = tables.iter().filter(|table| router.serves(&"edge".into(), table, host));
+        let patterns = Vec::from_iter(serving.map(|table| table.listener.as_ref().unwrap().host.as_str()));
+        assert_eq!(patterns.join(" "), expected, "{host}");
+    }
+}
+
 fn http(name: &str, section: &str, hostnames: &[&str]) -> Value {
     json!({
         "Kind": "http-route", "Name": name, "Parents": [{"Name": "edge", "SectionName": section}], "Hostnames": hostnames,
@@ -109,7 +155,7 @@ fn state(entries: impl IntoIterator<Item = Value>) -> State {
     state
 }
 
-fn mesh() -> Mesh {
+pub(crate) fn mesh() -> Mesh {
     Mesh::new(Scope {
         datacenter: "dc1".into(),
         default_policy: DefaultPolicy::Deny,

@@ -4,4 +4,8 @@
 mod api_gateway;
 mod authz;
 mod default_policy;
+mod guard;
 mod peers;
+mod revoked;
+mod support;
+mod virtual_ports;

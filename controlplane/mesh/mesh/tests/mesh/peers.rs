@@ -20,7 +20,7 @@ use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp, feature};
 use weft_names::spiffe::service_id;
 use weft_state::{State, StateView, apply};
 
-fn run(state: &mut State, command: impl Into<Command>) -> Result<(), ApplyError> {
+pub(crate) fn run(state: &mut State, command: impl Into<Command>) -> Result<(), ApplyError> {
     let index = state.index() + 1;
     let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, 0, Timestamp(0), command.into());
     let applied = apply(state, index, &envelope);
@@ -28,7 +28,7 @@ fn run(state: &mut State, command: impl Into<Command>) -> Result<(), ApplyError>
     applied.reply.map(drop)
 }
 
-fn described(trust_domain: &str) -> Arc<PeerCluster> {
+pub(crate) fn described(trust_domain: &str) -> Arc<PeerCluster> {
     Arc::new(PeerCluster { trust_domain: trust_domain.to_owned(), ..PeerCluster::default() })
 }
 
@@ -49,7 +49,7 @@ fn peered() -> State {
     state
 }
 
-fn upsert(entry: Value) -> Command {
+pub(crate) fn upsert(entry: Value) -> Command {
     Command::ConfigUpsert { entry: ConfigEntry::decode(entry).unwrap().into(), cas: None }
 }
 
@@ -124,7 +124,7 @@ fn each_peer_has_intentions_of_its_own() {
     }
 }
 
-fn with_http(entries: impl IntoIterator<Item = Value>) -> State {
+pub(crate) fn with_http(entries: impl IntoIterator<Item = Value>) -> State {
     let mut state = peered();
     let http = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}});
     for entry in [http].into_iter().chain(entries) {

@@ -1,6 +1,15 @@
 //! Compiled intentions allow and deny the same requests as the intentions themselves.
 
+mod callers;
+mod conditions;
+mod grants;
+mod long_lists;
+mod of_state;
+mod proxyless;
+mod size;
 mod space;
+mod support;
+mod texts;
 
 use proptest::prelude::*;
 use regex::Regex;
