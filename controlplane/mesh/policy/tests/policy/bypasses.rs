@@ -74,3 +74,30 @@ fn an_open_service_refuses_only_callers_with_a_proxy() {
     assert_eq!(extents("web", permissive), [OtherCalls]);
     assert_eq!(extents("web", [instance("mail", ServiceKind::Typical)]), [UsualCalls]);
 }
+
+#[test]
+fn an_allowed_network_is_the_usual_way_of_a_caller_without_a_proxy_that_may_run_in_it() {
+    let open_to = |network: &str| {
+        let allowed = json!({"Kind": "network-intentions", "Name": "mail", "Sources": [{"Network": network}]});
+        [sidecars([("mail".to_owned(), "db".to_owned())]), entry(allowed)]
+    };
+    assert_eq!(extents("web", open_to("0.0.0.0/0")), [OtherCalls]);
+    assert_eq!(extents("unregistered", open_to("10.9.0.0/16")), [UsualCalls]);
+
+    for (of_node, tagged, of_service, expected) in [
+        ("10.8.0.1", "10.8.0.2", "", OtherCalls),
+        ("10.9.0.1", "10.8.0.2", "", UsualCalls),
+        ("10.8.0.1", "10.9.0.2", "", UsualCalls),
+        ("10.8.0.1", "10.8.0.2", "10.9.0.3", UsualCalls),
+        ("10.8.0.1", "10.8.0.2", "old.test", UsualCalls),
+    ] {
+        let Command::Register(mut registration) = instance("old", ServiceKind::Typical) else { unreachable!() };
+        registration.node.name = "other".into();
+        registration.node.address = of_node.into();
+        registration.node.tagged_addresses.insert("wan".into(), tagged.into());
+        registration.services[0].service.address = of_service.into();
+
+        let commands = open_to("10.9.0.0/16").into_iter().chain([Command::Register(registration)]);
+        assert_eq!(extents("old", commands), [expected], "{of_node} {tagged} {of_service}");
+    }
+}

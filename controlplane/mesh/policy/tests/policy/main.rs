@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod bypasses;
+mod controller_limits;
 mod explain;
 mod grants;
 mod large_mesh;
