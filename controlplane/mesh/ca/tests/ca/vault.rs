@@ -15,6 +15,16 @@ use weft_model::{Command, Timestamp, feature};
 use crate::common::{DAY, End, domain, handshake, inputs, leaf, new_root, now, p256};
 
 #[test]
+fn credentials_are_secret_in_every_spelling() {
+    for key in ["Token", "token", "secret_id", "SecretID", "jwt", "JWT"] {
+        assert!(secrets::is_secret(key), "{key}");
+    }
+    for key in ["", "Address", "role", "role_id", "token_path", "secret_id_file_path"] {
+        assert!(!secrets::is_secret(key), "{key}");
+    }
+}
+
+#[test]
 fn both_spellings_of_keys_give_the_same_settings() {
     let in_file = json!({
         "Token": null, "tls_skip_verify": "true", "root_pki_namespace": "a/", "intermediate_pki_path": "unused",
