@@ -357,4 +357,14 @@ mod tests {
         assert_eq!(allowed.count(), 0);
         assert!(each.buckets.lock().len() <= 100);
     }
+
+    #[test]
+    fn only_half_of_equally_empty_buckets_are_forgotten() {
+        let each = Each { rate: rate(1, 1), max: 6, buckets: Mutex::default(), hasher: RandomState::new() };
+        let sizes = [0, 1, 2, 3, 4, 5, 6].map(|value| {
+            assert!(each.take(&[value], bucket_time(Duration::ZERO)));
+            each.buckets.lock().len()
+        });
+        assert_eq!(sizes, [1, 2, 3, 4, 5, 6, 4]);
+    }
 }

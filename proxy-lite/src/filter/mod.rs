@@ -7,6 +7,9 @@ mod local_rate_limit;
 mod rbac;
 mod settings;
 mod shared_limit;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+pub(crate) mod tests;
 
 pub(crate) use ext_authz::{AuthorizationService, HeaderNames};
 pub(crate) use local_rate_limit::{ConnectionRate, RateLimits};
