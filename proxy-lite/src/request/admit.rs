@@ -250,3 +250,35 @@ impl Caller {
 fn seconds_since_1970() -> i64 {
     i64::try_from(clock::since_1970().as_secs()).unwrap_or(i64::MAX)
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use weft_proto::envoy::cluster::cluster::LbPolicy;
+
+    use super::*;
+    use crate::config::Protocol;
+    use crate::conn::{LocalClient, Stream};
+    use crate::listener::TestConfig;
+
+    #[test]
+    fn a_log_entry_describes_the_tls_session() {
+        let mut test = TestConfig::default();
+        test.listen_http();
+        test.route("api");
+        test.cluster("api", Protocol::Http1, LbPolicy::RoundRobin);
+        test.endpoints("api", &[1]);
+        let live = &test.config.listeners["web"];
+        let conn = Conn::new(Stream::Local(LocalClient { has_end: false, response: None }));
+
+        for (is_tls_13, version) in [(true, "TLSv1.3"), (false, "TLSv1.2")] {
+            let mut caller = Rc::into_inner(Caller::new(&conn, None)).unwrap();
+            caller.tls =
+                Some(TlsSession { server_name: Some("api".to_owned()), protocol: None, suite: None, is_tls_13 });
+
+            let entry = caller.entry(live, SystemTime::UNIX_EPOCH);
+            assert_eq!((entry.server_name, entry.tls_version), (Some("api"), Some(version)));
+            assert_eq!((entry.remote, entry.local), (None, Some(&live.address)));
+        }
+    }
+}

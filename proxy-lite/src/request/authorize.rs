@@ -369,3 +369,7 @@ fn now() -> Timestamp {
     let nanos = i32::try_from(now.subsec_nanos()).unwrap_or_default();
     Timestamp { seconds: i64::try_from(now.as_secs()).unwrap_or_default(), nanos }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

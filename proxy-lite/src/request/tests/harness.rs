@@ -38,7 +38,8 @@ use weft_proto::{Message as _, any};
 
 use crate::config::{Kind, Resource, Resources};
 use crate::conn::{Conn, Stream};
-use crate::listener::{Config, ListenerHandle};
+use crate::filter::FilterSettings;
+use crate::listener::{ActiveListener, Config, ListenerHandle};
 use crate::request::admit::Caller;
 use crate::request::{serve, serve_streams};
 use crate::stats::{Server, Stats};
@@ -155,21 +156,12 @@ impl Proxy {
     }
 
     pub(super) fn with_clusters(table: &RouteConfiguration, clusters: &[Cluster]) -> Self {
-        let mut resources = Resources::default();
-        let mut add = |kind, name: &str, bytes: Vec<u8>| {
-            resources.insert(name.to_owned(), Resource::read(kind, &bytes).unwrap());
-        };
-        add(Kind::Listener, "listener", listener().encode_to_vec());
-        add(Kind::Routes, "routes", table.encode_to_vec());
-        for cluster in clusters {
-            add(Kind::Cluster, &cluster.name, cluster.encode_to_vec());
-        }
-        let before = Config::default();
+        Self::with_filters(table, clusters, Vec::new())
+    }
+
+    pub(super) fn with_filters(table: &RouteConfiguration, clusters: &[Cluster], filters: Vec<FilterSettings>) -> Self {
         let stats = Stats::default();
-        let (config, faults) =
-            Config::assemble(&resources, &before, None, &mut Default::default(), &stats, &mut Default::default());
-        assert!(faults.is_empty(), "{faults:?}");
-        let current = ListenerHandle::new(Arc::clone(&config.listeners["listener"]));
+        let current = ListenerHandle::new(assemble(table, clusters, filters, &stats));
         Self { current, pools: Pools::new(1), stats }
     }
 
@@ -199,6 +191,35 @@ impl Proxy {
     }
 }
 
+/// A listener with one route table, and with filters whose settings are resources of their own.
+pub(super) fn assemble(
+    table: &RouteConfiguration,
+    clusters: &[Cluster],
+    filters: Vec<FilterSettings>,
+    stats: &Stats,
+) -> Arc<ActiveListener> {
+    let mut resources = Resources::default();
+    let names: Vec<_> = (0..filters.len()).map(|position| format!("filter-{position}")).collect();
+    for (name, settings) in names.iter().zip(filters) {
+        resources.insert(name.clone(), Resource::Filter(settings));
+    }
+
+    let mut add = |kind, name: &str, bytes: Vec<u8>| {
+        resources.insert(name.to_owned(), Resource::read(kind, &bytes).unwrap());
+    };
+    add(Kind::Listener, "listener", listener(names).encode_to_vec());
+    add(Kind::Routes, "routes", table.encode_to_vec());
+    for cluster in clusters {
+        add(Kind::Cluster, &cluster.name, cluster.encode_to_vec());
+    }
+
+    let before = Config::default();
+    let (config, faults) =
+        Config::assemble(&resources, &before, None, &mut Default::default(), stats, &mut Default::default());
+    assert!(faults.is_empty(), "{faults:?}");
+    Arc::clone(&config.listeners["listener"])
+}
+
 async fn connect() -> (TcpStream, Conn, Rc<Caller>) {
     let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(socket.local_addr().unwrap()).await.unwrap();
@@ -224,7 +245,7 @@ pub(super) fn to(cluster: &str) -> RouteAction {
     RouteAction { cluster_specifier: Some(ClusterSpecifier::Cluster(cluster.to_owned())), ..RouteAction::default() }
 }
 
-fn address(address: SocketAddr) -> Address {
+pub(super) fn address(address: SocketAddr) -> Address {
     let socket = SocketAddress {
         address: address.ip().to_string(),
         port_specifier: Some(PortSpecifier::PortValue(address.port().into())),
@@ -233,7 +254,12 @@ fn address(address: SocketAddr) -> Address {
     Address { address: Some(AddressKind::SocketAddress(socket)) }
 }
 
-fn listener() -> Listener {
+fn listener(filters: Vec<String>) -> Listener {
+    let separate = filters.into_iter().map(|name| HttpFilter {
+        name,
+        config_type: Some(http_filter::ConfigType::ConfigDiscovery(Default::default())),
+        ..HttpFilter::default()
+    });
     let faults = HttpFilter {
         name: "envoy.filters.http.fault".to_owned(),
         config_type: Some(http_filter::ConfigType::TypedConfig(any(&HttpFault::default()))),
@@ -242,7 +268,7 @@ fn listener() -> Listener {
     let router = HttpFilter { name: "envoy.filters.http.router".to_owned(), ..HttpFilter::default() };
     let manager = HttpConnectionManager {
         route_specifier: Some(RouteSpecifier::Rds(Rds { route_config_name: "routes".to_owned(), ..Rds::default() })),
-        http_filters: vec![faults, router],
+        http_filters: separate.chain([faults, router]).collect(),
         upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() }],
         ..HttpConnectionManager::default()
     };
