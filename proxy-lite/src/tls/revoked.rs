@@ -175,4 +175,29 @@ mod tests {
             assert_eq!([bundle.contains(&holder("a"), later), !last.former.is_empty()], [is_kept; 2]);
         }
     }
+
+    #[test]
+    fn a_revocation_aborts_all_open_connections_to_its_holder_and_no_others() {
+        let holder = |digit: &str| format!("open.consul {}", digit.repeat(32));
+        let connections = ["a", "b", "a"].map(|digit| Revocable::of(Some(&holder(digit))));
+        let without_holder = Revocable::of(None);
+        let errors = || connections.each_ref().map(|connection| connection.check().err().map(|error| error.kind()));
+        assert_eq!(errors(), [None; 3]);
+
+        Revoked::default()
+            .read(format!("{REVOKED_LINE}{}\n{REVOKED_LINE}other-{}\n", holder("a"), holder("b")).as_bytes());
+
+        let aborted = Some(io::ErrorKind::ConnectionAborted);
+        assert_eq!(errors(), [aborted, None, aborted]);
+        assert!(without_holder.check().is_ok());
+    }
+
+    #[test]
+    fn an_endpoint_without_connections_is_forgotten() {
+        let holders = ["a", "b"].map(|digit| format!("closed.consul {}", digit.repeat(32)));
+        drop(Revocable::of(Some(&holders[0])));
+        let _open = Revocable::of(Some(&holders[1]));
+
+        assert_eq!(holders.map(|holder| ENDPOINTS.lock().contains_key(&holder)), [false, true]);
+    }
 }

@@ -1,5 +1,8 @@
 //! The handshake and the records, with rustls's own record layer on the other side, and with invalid records.
 
+mod certificates;
+mod settings;
+
 use std::io;
 use std::sync::Arc;
 
@@ -252,4 +255,22 @@ async fn a_failed_handshake_ends_at_once_with_an_alert() {
     calling.write_all(b"GET / HTTP/1.1\r\n").await.unwrap();
     assert!(matches!(cause(handshake::accept(called, server).await.err()), Error::InvalidMessage(_)));
     assert_eq!(calling.read_u8().await.unwrap(), 21);
+}
+
+#[tokio::test]
+async fn a_handshake_message_may_not_fill_more_than_128_kib_with_its_records() {
+    for (records, reason) in [
+        (14_000, "the peer has closed the connection in the TLS handshake"),
+        (15_000, "the TLS handshake is too large"),
+    ] {
+        // A ClientHello that announces 65,000 bytes, in records of 9 bytes with 4 bytes of content.
+        let mut sent = vec![22, 3, 1, 0, 4, 1, 0, 0xfd, 0xe8];
+        sent.extend([22, 3, 1, 0, 4, 0, 0, 0, 0].repeat(records));
+        let (_, server) = configs(SUITES[0], None);
+        let (mut calling, called) = sockets().await;
+
+        let send = async move { calling.write_all(&sent).await };
+        let (_, accepted) = tokio::join!(send, handshake::accept(called, server));
+        assert_eq!(accepted.err().unwrap().to_string(), reason);
+    }
 }

@@ -6,6 +6,9 @@ mod client_verifier;
 pub(crate) mod fuzz;
 mod path;
 mod server;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
 
 use std::net::IpAddr;
 use std::sync::Arc;
