@@ -4,10 +4,12 @@
 mod reported_addresses;
 mod support;
 
+mod access;
 mod apply;
 mod backups;
 mod datacenters;
 mod default_policy;
+mod federation_guards;
 mod growth;
 mod jwt_keys;
 mod laws;
@@ -20,8 +22,10 @@ mod pruning;
 mod queries;
 mod recovery;
 mod restore;
+mod restore_guards;
 mod revoked;
 mod spelling;
 mod transactions;
 mod virtual_ips;
 mod waiting;
+mod write_guards;

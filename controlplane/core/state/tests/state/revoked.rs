@@ -23,7 +23,7 @@ use crate::datacenters::{all_rows, replicate, restore};
 use crate::support::sessions::World;
 
 /// When all leaves of these tests expire.
-const EXPIRY: Timestamp = Timestamp(72 * 3600 * 1_000_000_000);
+pub(crate) const EXPIRY: Timestamp = Timestamp(72 * 3600 * 1_000_000_000);
 
 #[test]
 fn a_deletion_always_has_room_and_its_row_ends_with_the_certificates() {
@@ -257,7 +257,7 @@ pub(crate) fn cluster(level: u32) -> World {
     world
 }
 
-fn member(own: &str) -> World {
+pub(crate) fn member(own: &str) -> World {
     let mut world = cluster(LEVEL);
     let federation = Federation { own: own.into(), primary: "dc1".into(), ..Federation::default() };
     world.run(FederationOp::Set { federation, expected: None }.into()).unwrap();
@@ -271,11 +271,11 @@ fn copy(primary: &World, secondary: &mut World) {
     secondary.run(command).unwrap();
 }
 
-fn root(id: &str) -> CaRoot {
+pub(crate) fn root(id: &str) -> CaRoot {
     CaRoot { id: id.into(), active: true, ..CaRoot::default() }
 }
 
-fn change_ca(world: &mut World, change: impl FnOnce(&mut CaState)) {
+pub(crate) fn change_ca(world: &mut World, change: impl FnOnce(&mut CaState)) {
     let stored = world.view().ca().unwrap();
     let mut ca = CaState::clone(&stored.value);
     change(&mut ca);
