@@ -190,3 +190,6 @@ impl ApiCall {
         ApiError::forbidden(text).lacking(need)
     }
 }
+
+#[cfg(test)]
+mod tests;
