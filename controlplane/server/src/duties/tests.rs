@@ -3,12 +3,16 @@
 use serde_json::json;
 use weft_ca::CaKey;
 use weft_ca::rotation::{self, Activation, PlanInputs};
+use weft_ca::seal::field::Field;
 use weft_host::now;
 use weft_mesh::Unsealer as _;
+use weft_model::acl::{AclOp, AuthMethod, Token, TokenForm};
 use weft_model::ca::CaState;
 use weft_model::config_entry::ConfigEntry;
 use weft_model::feature::{LEVEL, SEALED_ENTRIES};
+use weft_model::peering::{Dialer, PeerCluster, PeeringOp};
 use weft_model::prepared_query::PreparedQuery;
+use weft_model::secret::Secret;
 use weft_model::{Envelope, RequestId};
 use weft_state::StateView;
 
@@ -227,11 +231,10 @@ fn stored_keys_and_tokens_are_sealed_without_a_revision_and_follow_the_first_sea
 
 #[test]
 fn the_secrets_of_tokens_follow_the_first_sealing_key() {
-    use weft_model::acl::{AclOp, Token, TokenForm};
     use weft_model::feature::{SEALED_TOKENS, missing};
     let accessor = uuid::Uuid::from_u128(1 << 20);
     let place = accessor.to_string();
-    let field = weft_ca::seal::field::Field::TokenSecret(&place);
+    let field = Field::TokenSecret(&place);
     let sealed_secret = keyring(&[1]).seal_field(field, &"t0ken".into()).unwrap();
     let token = Box::new(Token { accessor, sealed_secret, ..Token::default() });
     let create = Command::Acl(Box::new(AclOp::TokenSet { token, form: TokenForm::Create }));
@@ -257,4 +260,56 @@ fn a_sealing_key_is_unused_only_after_its_last_secret_is_sealed_again() {
     let state = with_sealing_keys(state, &[2, 1]);
     assert!(unused_keys::find(&state, &both).is_empty(), "a round seals only one query");
     assert_eq!(unused_keys::find(&with_sealing_keys(state, &[2, 1]), &both), [2]);
+}
+
+/// The ID that the other cluster has for the peering.
+const PEER_ID: uuid::Uuid = uuid::Uuid::from_u128(2);
+
+fn dial_peer(secret: Secret) -> Command {
+    let dialer = Dialer { peer_id: PEER_ID, secret, addresses: Default::default(), is_manual: false };
+    let cluster = Arc::new(PeerCluster { trust_domain: "supplier.consul".into(), ..PeerCluster::default() });
+    let id = uuid::Uuid::from_u128(1);
+    PeeringOp::Dial { id, name: "supplier".into(), meta: Default::default(), dialer, cluster }.into()
+}
+
+#[test]
+fn the_stream_secret_of_a_peering_follows_the_first_sealing_key() {
+    let secret = Secret::from("stream secret");
+    let mut state = after(&after(&with_ca(now()), Command::Level(LEVEL)), dial_peer(secret.clone()));
+
+    // The last keyring cannot open the secret, which must then stay as it is.
+    for (keys, opening, other) in [([1, 2], 1, 2), ([2, 1], 2, 1), ([3, 4], 2, 3)] {
+        state = with_sealing_keys(state, &keys);
+
+        let stored = &state.peering_by_id(uuid::Uuid::from_u128(1)).unwrap().dialer().unwrap().secret;
+        assert_eq!(keyring(&[opening]).open_peering(PEER_ID, stored).unwrap(), secret);
+        assert!(keyring(&[other]).open_peering(PEER_ID, stored).is_err());
+        assert!(peering_secrets::seal(&state, context(&keyring(&keys))).unwrap().is_none());
+    }
+}
+
+#[test]
+fn each_kind_of_secret_keeps_its_sealing_key_in_use() {
+    let old = keyring(&[1]);
+    let all = keyring(&[2, 1, 3]);
+    let empty = with_sealing_keys(after(&with_ca(now()), Command::Level(LEVEL)), &[2]);
+
+    let mut method = AuthMethod { name: "pods".into(), kind: "kubernetes".into(), ..AuthMethod::default() };
+    method.config.insert("ServiceAccountJWT".into(), json!("a.b.c"));
+    let method = Box::new(old.seal_method(&method).unwrap());
+
+    let accessor = uuid::Uuid::from_u128(1 << 20);
+    let sealed_secret = old.seal_field(Field::TokenSecret(&accessor.to_string()), &"t0ken".into()).unwrap();
+    let token = Box::new(Token { accessor, sealed_secret, ..Token::default() });
+
+    for (kind, command) in [
+        ("auth method", Command::Acl(Box::new(AclOp::MethodSet(method)))),
+        ("token", Command::Acl(Box::new(AclOp::TokenSet { token, form: TokenForm::Create }))),
+        ("peering", dial_peer(old.seal_peering(PEER_ID, &"stream secret".into()).unwrap())),
+        ("certificate", sealing::seal(&old, &empty, write_certificate("chain", "k3y\nk3y")).unwrap()),
+    ] {
+        let state = after(&empty, command);
+        assert_eq!(unused_keys::find(&state, &all), [3], "{kind}");
+        assert_eq!(unused_keys::find(&with_sealing_keys(state, &[2, 1]), &all), [2, 3], "{kind}");
+    }
 }

@@ -10,7 +10,9 @@ use support::{Client, dev, kept};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
+use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::cluster::Cluster;
+use weft_proto::envoy::core::Node;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::listener::Listener;
@@ -191,5 +193,52 @@ async fn the_proxies_endpoint_shows_notices_while_they_apply() {
     client.put("/v1/agent/service/register", &service("web", &calls_api())).await;
     web.until::<Listener>(|listeners| listeners.len() == 2).await;
     assert_eq!(shown().await, "");
+    agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_ends_when_certificates_become_revocable() {
+    let agent = Agent::start(dev()).await.unwrap();
+    let client = mesh(&agent).await;
+    let revocable =
+        |is_on: bool| json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"revocable_leaves": is_on}});
+    client.put("/v1/config", &revocable(false)).await;
+    let mut web = open(&agent, "web-sidecar-proxy").await;
+    web.until::<Secret>(|secrets| secrets.contains_key("leaf")).await;
+
+    client.put("/v1/config", &revocable(true)).await;
+    let status = timeout(Duration::from_secs(30), web.ended()).await.unwrap();
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(status.message().contains("a certificate that names its holder"), "{status}");
+
+    open(&agent, "web-sidecar-proxy").await.until::<Secret>(|secrets| secrets.contains_key("leaf")).await;
+    agent.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_that_changes_its_service_gets_a_new_leaf_or_must_request_one() {
+    let agent = Agent::start(dev()).await.unwrap();
+    let client = Client::of(&agent);
+    let register = async |id: &str, port: u16, service: &str| {
+        let proxy =
+            json!({"Kind": "connect-proxy", "Name": id, "Port": port, "Proxy": {"DestinationServiceName": service}});
+        client.put("/v1/agent/service/register", &proxy).await;
+    };
+
+    register("envoy", 1, "web").await;
+    let mut envoy = open(&agent, "envoy").await;
+    let before = envoy.until::<Secret>(|secrets| secrets.contains_key("leaf")).await;
+    register("envoy", 1, "api").await;
+    envoy.until::<Secret>(|secrets| secrets.get("leaf").is_some_and(|leaf| *leaf != before["leaf"])).await;
+
+    register("built-in", 2, "web").await;
+    let node = Node { id: "built-in".into(), client_features: vec![OWN_KEY.into()], ..Node::default() };
+    let mut with_own_key = Stream::of_node(agent.addresses().grpc.unwrap(), node, &Default::default()).await;
+    with_own_key.until::<Secret>(|secrets| secrets.contains_key("roots")).await;
+    register("built-in", 2, "api").await;
+
+    let status = timeout(Duration::from_secs(30), with_own_key.ended()).await.unwrap();
+    assert_eq!(status.code(), Code::Unavailable);
+    assert!(status.message().contains("registered for another service"), "{status}");
     agent.shutdown().await;
 }

@@ -74,3 +74,15 @@ async fn the_token_of_a_login_cannot_be_cloned() {
     let path = format!("/v1/acl/token/{}/clone", login["AccessorID"].as_str().unwrap());
     assert_refused(&client, "PUT", &path, &json!({}), "Cannot clone a token created from an auth method").await;
 }
+
+#[tokio::test]
+async fn a_secret_that_was_encrypted_elsewhere_is_refused() {
+    let (_agent, client, _dir) = start().await;
+    let mut foreign = kubernetes_method();
+    foreign["Config"]["ServiceAccountJWT"] = json!("weft-sealed:v1:0123abcd:c2VjcmV0");
+    let reason = "Config.ServiceAccountJWT is an encrypted secret from elsewhere";
+
+    assert_refused(&client, "PUT", METHOD, &foreign, reason).await;
+    as_root(&client, "PUT", METHOD, &kubernetes_method()).await;
+    assert_refused(&client, "PUT", &format!("{METHOD}/pods"), &foreign, reason).await;
+}

@@ -72,3 +72,14 @@ async fn join_tokens_need_acls() {
         assert_refused(&open, "POST", path, &body, "join tokens of machines need ACLs").await;
     }
 }
+
+#[tokio::test]
+async fn at_most_1024_group_tokens_are_valid_at_a_time() {
+    let (_agent, client) = start_with(&flags_with("")).await;
+    let group = json!({"Group": "web"});
+    for _ in 0..32 {
+        futures::future::join_all((0..32).map(|_| as_root(&client, "POST", GROUPS, &group))).await;
+    }
+
+    assert_refused(&client, "POST", GROUPS, &json!({"Group": "db"}), "there are 1024 group tokens already").await;
+}

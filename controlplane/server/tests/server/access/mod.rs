@@ -3,10 +3,14 @@
 
 mod audit;
 mod auth_methods;
+mod certificates;
+mod client_checks;
+mod filters;
 mod machine_grants;
 mod permissions;
 mod secrets;
 mod tokens;
+mod transactions;
 mod views;
 
 use weft_settings::Flags;

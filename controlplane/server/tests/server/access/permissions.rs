@@ -4,9 +4,10 @@ use super::*;
 
 const AUTHORIZE: &str = "/v1/internal/acl/authorize";
 
-async fn token_with_rules(client: &Client, rules: &str) -> String {
-    as_root(client, "PUT", "/v1/acl/policy", &json!({"Name": "rules", "Rules": rules})).await;
-    token(client, json!({"Policies": [{"Name": "rules"}]})).await
+pub(super) async fn token_with_rules(client: &Client, rules: &str) -> String {
+    let name = format!("rules-{}", uuid::Uuid::new_v4());
+    as_root(client, "PUT", "/v1/acl/policy", &json!({"Name": name, "Rules": rules})).await;
+    token(client, json!({"Policies": [{"Name": name}]})).await
 }
 
 #[tokio::test]

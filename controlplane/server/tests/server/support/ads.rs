@@ -41,6 +41,11 @@ impl Stream {
     /// Like [`Stream::open`], with the resource versions of an earlier stream.
     pub async fn reopen(address: SocketAddr, id: &str, held: &Versions) -> Self {
         let node = Node { id: id.into(), cluster: id.into(), ..Node::default() };
+        Self::of_node(address, node, held).await
+    }
+
+    /// Like [`Stream::reopen`], for a proxy that describes itself with this xDS node.
+    pub async fn of_node(address: SocketAddr, node: Node, held: &Versions) -> Self {
         let names = |url: &str| held.get(url).map(|names| names.keys().cloned().collect()).unwrap_or_default();
         let first = |url: String, resource_names_subscribe: Vec<String>| DeltaDiscoveryRequest {
             initial_resource_versions: held.get(&url).cloned().unwrap_or_default().into_iter().collect(),
