@@ -363,3 +363,29 @@ async fn a_machine_resolves_kubernetes_services_and_the_services_that_it_may_cal
         assert!(address.octets()[0] >= 240, "{name}: {address}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removal_without_revocation_says_how_long_the_certificates_stay_valid() {
+    let dc = Datacenter::start().await;
+    let agent = dc.join(dc.machine(2, "m1", &dc.token("m1 --service web").await, json!([]))).await;
+    let path = format!("/v1/agent/connect/ca/leaf/web?token={}", service_token(&agent, "web"));
+    let leaf = agent.until(&path, Value::is_object).await;
+
+    // A shorter lifetime for new certificates must not shorten the reported time.
+    let server = &dc.cluster.servers[0];
+    let path = format!("/v1/connect/ca/configuration?token={}", dc.management);
+    let config = json!({"Provider": "consul", "Config": {"LeafCertTTL": "1h"}});
+    assert_eq!(server.try_send("PUT", &path, &config.to_string()).await.unwrap().status, 200);
+
+    let line = format!(
+        "machine remove m1 --revoke=false --token {} --http-addr {}",
+        dc.management,
+        server.setup.http_address()
+    );
+    let removal = weft_testkit::run(&Vec::from_iter(line.split_whitespace())).await;
+    assert_eq!(removal.code, 0, "{}", removal.stderr);
+
+    let (_, reported) = removal.stderr.split_once("its certificates stay valid until ").expect(&removal.stderr);
+    let expiry = leaf["ValidBefore"].as_str().unwrap().trim_end_matches('Z');
+    assert!(reported >= expiry, "{expiry}: {reported}");
+}

@@ -290,3 +290,24 @@ fn check_written(written: Result<ClientWriteResult, tokio::time::error::Elapsed>
 pub(crate) fn refused(why: String) -> ChangeError {
     ChangeError::Refused(why)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::log_id;
+
+    #[test]
+    fn a_learner_may_lack_4096_log_entries_when_it_is_promoted() {
+        let checked = |matched: Option<u64>| {
+            let mut metrics = Metrics::new_initial(1);
+            metrics.last_log_index = Some(5000);
+            metrics.replication = Some([(2, matched.map(|index| log_id(1, index)))].into());
+            refuse_lagging(&metrics, 2)
+        };
+
+        assert!(checked(Some(904)).is_ok());
+        for (matched, reason) in [(Some(903), "still lacks 4097 log entries"), (None, "has not received any")] {
+            assert!(matches!(checked(matched), Err(ChangeError::Refused(why)) if why.contains(reason)), "{reason}");
+        }
+    }
+}

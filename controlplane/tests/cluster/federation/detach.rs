@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use weft_testkit::Server;
 
-use super::{ACLS, DEFAULTS, ROOT, defaults, federation, names, ok, status, until, weft};
+use super::{ACLS, DEFAULTS, ROOT, defaults, federation, names, ok, send, status, until, weft};
 
 const ROOTS: &str = "/v1/connect/ca/roots";
 
@@ -142,4 +142,39 @@ async fn an_absent_proxy_holds_up_the_detachment_until_an_operator_forces_it() {
 
     weft(dc2, "connect ca rotate --force").await.unwrap();
     assert!(weft(dc2, "datacenter detach dc2").await.unwrap().contains("is detached"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_detachment_leaves_the_datacenter_in_its_federation() {
+    const DETACH: &str = "/v1/weft/federation/detach";
+    const MANAGEMENT: &str = "9c1f6e52-3d7a-4b08-a6e4-52d0c8b7f319";
+    let mut cluster = federation(2, ACLS).await;
+    let dc1 = cluster.servers.remove(0);
+    let dc2 = &cluster.servers[0];
+    let [plain, _] = token(dc2, json!({})).await;
+    let [manager, secret] = token(dc2, json!({"Policies": [{"Name": "global-management"}]})).await;
+    until(dc2, &format!("/v1/acl/token/self?token={secret}"), Value::is_object).await;
+
+    let refused = async |mut request: Value, reason: &str| {
+        request.as_object_mut().unwrap().entry("ManagementSecret").or_insert(json!(MANAGEMENT));
+        let (status, text) = send(dc2, "POST", DETACH, &request).await;
+        assert!(status >= 400 && text.contains(reason), "{request}: {status} {text}");
+        assert_eq!(ok(dc2, "GET", DETACH, &Value::Null).await["Detached"], false);
+    };
+    for (request, reason) in [
+        (json!({"Drain": "soon"}), "Drain: expected a duration such as 10s"),
+        (json!({"Drain": "1h1s"}), "at most 1h"),
+        (json!({"TakeTokens": ["web"]}), "TakeTokens: expected an accessor ID"),
+        (json!({"TakeTokens": [plain], "LeaveTokens": [plain]}), "cannot be both taken and left"),
+        (json!({"TakeTokens": [manager]}), "manages ACLs, so it must stay with the federation"),
+        (json!({"ManagementSecret": secret}), "another token has this secret"),
+    ] {
+        refused(request, reason).await;
+    }
+    assert!(accepts(&dc1, &secret).await);
+
+    drop(dc1);
+    refused(json!({}), "the primary dc1 does not answer").await;
+    ok(dc2, "POST", DETACH, &json!({"Force": true, "Drain": "1h", "ManagementSecret": MANAGEMENT})).await;
+    assert!(accepts(dc2, MANAGEMENT).await);
 }

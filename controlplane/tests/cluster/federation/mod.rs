@@ -10,6 +10,7 @@ mod problems;
 mod promotion;
 mod recovery;
 mod replication;
+mod rollouts;
 mod sealing;
 mod warnings;
 

@@ -246,6 +246,8 @@ pub(super) async fn store(registry: &Registry, other: &Introduction, adds: bool)
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use weft_model::datacenter::WanServer;
+
     use super::*;
 
     fn of(name: &str, primary: &str, epoch: u64, trust_domain: &str) -> Introduction {
@@ -321,5 +323,31 @@ mod tests {
         assert!(judge(&own, None, Some(&late.datacenter), &late, true).is_ok(), "a clock cuts no federation");
         let former = OtherDatacenter { cluster: "old".into(), ..late.datacenter.clone() };
         assert!(judge(&own, None, Some(&former), &late, true).unwrap_err().contains("weft datacenter forget dc2"));
+    }
+
+    #[test]
+    fn a_server_introduces_only_its_own_datacenter_and_describes_it_completely() {
+        let server = WanServer { name: "n1".into(), id: "1".into(), address: "127.0.0.1:8300".into() };
+        let checked = |certified: &str, change: fn(&mut OtherDatacenter)| {
+            let mut introduction = of("dc2", "dc1", 0, "");
+            introduction.datacenter.servers.insert(server.clone());
+            change(&mut introduction.datacenter);
+            introduction.check(&certified.into())
+        };
+
+        assert_eq!(checked("dc2", |other| other.cluster = "c".repeat(255)), Ok(()));
+        assert_eq!(checked("dc2", |other| other.roots.extend((0..256).map(|root| root.to_string()))), Ok(()));
+        assert_eq!(checked("dc3", |_| {}).unwrap_err(), "a server of datacenter dc3 cannot speak for datacenter dc2");
+
+        for outcome in [
+            checked("dc2", |other| other.cluster.clear()),
+            checked("dc2", |other| other.servers.clear()),
+            checked("dc2", |other| other.cluster = "c".repeat(256)),
+            checked("dc2", |other| other.roots.extend((0..257).map(|root| root.to_string()))),
+            checked("dc2", |other| other.gateways.extend((1..=257).map(|port| format!("127.0.0.1:{port}")))),
+            checked("dc2", |other| other.gateways = ["127.0.0.1".to_owned()].into()),
+        ] {
+            assert!(outcome.unwrap_err().contains("does not describe its cluster"));
+        }
     }
 }

@@ -205,3 +205,57 @@ fn authenticate(state: &State, id: Uuid, secret: SecretHash) -> Result<&Peering,
         )),
     }
 }
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use weft_model::{Envelope, RequestId};
+
+    use super::*;
+
+    const ID: Uuid = Uuid::from_u128(1);
+
+    fn hash(secret: &str) -> SecretHash {
+        secret_hash(&secret.into())
+    }
+
+    fn after(state: &State, op: PeeringOp) -> State {
+        let index = state.index() + 1;
+        let envelope = Envelope::new(RequestId { origin: 1, sequence: index }, 0, Timestamp(1), op.into());
+        let applied = weft_state::apply(state, index, &envelope);
+        applied.reply.unwrap();
+        applied.state
+    }
+
+    fn invited(state: &State, token: &str) -> State {
+        after(
+            state,
+            PeeringOp::Invite { id: ID, name: "customer".into(), meta: Default::default(), secret: hash(token) },
+        )
+    }
+
+    fn accepted(state: &State, token: &str, stream: &str) -> State {
+        let cluster = Arc::new(PeerCluster { trust_domain: "customer.consul".into(), ..PeerCluster::default() });
+        after(state, PeeringOp::Accept { id: ID, secret: hash(token), stream: hash(stream), cluster })
+    }
+
+    #[test]
+    fn a_stream_secret_works_until_a_newer_token_is_used() {
+        let pending = invited(&State::default(), "first token");
+        let invited_again = invited(&accepted(&pending, "first token", "old"), "second token");
+        let replaced = accepted(&invited_again, "second token", "new");
+
+        assert!(authenticate(&invited_again, ID, hash("old")).is_ok());
+        assert!(authenticate(&replaced, ID, hash("new")).is_ok());
+
+        for (state, secret, expected, reason) in [
+            (&replaced, "old", StatusCode::FORBIDDEN, "a newer token has been used"),
+            (&invited_again, "second token", StatusCode::FORBIDDEN, "invalid peering stream secret"),
+            (&pending, "first token", StatusCode::CONFLICT, "does not know this peering"),
+            (&State::default(), "new", StatusCode::CONFLICT, "does not know this peering"),
+        ] {
+            let Refusal(status, why) = authenticate(state, ID, hash(secret)).unwrap_err();
+            assert!(status == expected && why.contains(reason), "{secret}: {status} {why}");
+        }
+    }
+}

@@ -368,3 +368,23 @@ fn a_recovery_waits_for_a_survivor_that_does_not_report_its_term() {
     assert!(actions.iter().any(|action| matches!(action, Action::Warn(why) if why.contains("upgrade that server"))));
     assert!(candidate.identity.candidacy().is_some() && candidate.identity.transition.is_none());
 }
+
+#[test]
+fn another_protocol_version_and_a_node_id_in_use_are_refused() {
+    let mut net = Net::new(5, 3, 3);
+    net.run(Duration::from_secs(10));
+    let now = net.now();
+    let hello = net.stranger("n9").hello(now);
+
+    for protocol in [hello.protocol - 1, hello.protocol + 1] {
+        let verdict = net.ask(0, &Hello { protocol, ..hello.clone() });
+        let Verdict::Refused(refused) = verdict else { panic!("{verdict:?}") };
+        assert_eq!(refused.kind, Kind::Foreign);
+        assert!(refused.why.contains(&format!("speaks server protocol version {protocol},")), "{refused:?}");
+    }
+
+    let mut twin = hello.clone();
+    twin.server.server_id = net.answer(0).hello.server.server_id;
+    assert!(matches!(net.ask(0, &twin), Verdict::Refused(refused) if refused.why.contains("the same node ID")));
+    assert_eq!(net.ask(0, &hello), Verdict::Fine);
+}

@@ -245,3 +245,41 @@ async fn the_leader_finishes_a_change_that_was_left_in_joint_consensus() {
     assert!(node.raft.cluster_state().config_index >= before + 2, "expected a joint and a final configuration");
     node.write("after").await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_voter_stays_and_a_read_replica_gets_no_vote() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.run(2).await.unwrap();
+    let leader = cluster.node(1);
+    let mut replica = member(2);
+    replica.read_replica = true;
+    leader.raft.add_learner(2, replica).await.unwrap();
+    cluster.settle().await;
+
+    for (outcome, reason) in [
+        (leader.raft.promote(2).await, "is a read replica"),
+        (leader.raft.promote(3).await, "is not in the cluster"),
+        (leader.raft.remove(1).await, "is the only voter"),
+    ] {
+        assert!(matches!(&outcome, Err(LeaderError::Refused(why)) if why.contains(reason)), "{outcome:?}");
+    }
+
+    // A change that is already in effect succeeds, so callers can retry.
+    leader.raft.promote(1).await.unwrap();
+    leader.raft.remove(3).await.unwrap();
+    let members = leader.raft.cluster_state().members;
+    assert_eq!(Vec::from_iter(members.iter().map(|member| (member.id, member.voter))), [(1, true), (2, false)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_is_refused_while_another_one_does_not_finish() {
+    let cluster = Cluster::start(1).await;
+    let leader = cluster.node(1);
+
+    let other_change = leader.raft.core.membership_lock.lock().await;
+    let refusal = leader.raft.add_learner(2, member(2)).await.unwrap_err();
+    assert!(matches!(&refusal, LeaderError::Refused(why) if why.contains("change is in progress")), "{refusal}");
+
+    drop(other_change);
+    leader.raft.add_learner(2, member(2)).await.unwrap();
+}
