@@ -180,4 +180,18 @@ mod tests {
         restart_if_marked(&mark, || Ok(())).unwrap();
         assert!(!is_attempted());
     }
+
+    #[test]
+    fn only_an_assignment_with_a_value_gives_the_unit_a_token() {
+        for (variables, expected) in [
+            ("CONSUL_HTTP_TOKEN=secret", true),
+            ("WEFT_PROXY_ARGS=\n  WEFT_HTTP_TOKEN_FILE=/etc/token\n", true),
+            ("  # WEFT_HTTP_TOKEN=secret", false),
+            ("WEFT_HTTP_TOKEN= ", false),
+            ("WEFT_HTTP_ADDR=127.0.0.1:8500", false),
+            ("", false),
+        ] {
+            assert_eq!(sets_token(variables), expected, "{variables}");
+        }
+    }
 }
