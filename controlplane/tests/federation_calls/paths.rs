@@ -29,7 +29,12 @@ async fn calls_follow_the_instances(near: &mut Datacenter, far: &mut Datacenter,
     near.start_gateway("");
     far.start_gateway("");
 
-    let upstreams = ["local", "remote"].map(|mode| Upstream::new("api", Protocol::Http2, far_name, mode).patient());
+    let upstreams = ["local", "remote"].map(|mode| {
+        let mut upstream = Upstream::new("api", Protocol::Http2, far_name, mode).patient();
+        // A caller that learns of an instance before the gateway does reaches another one for this long.
+        upstream.registration["Config"]["pool"] = json!({"max_age": "25s"});
+        upstream
+    });
     near.start_caller("web", ProxyKind::Envoy, &upstreams[..1]).await;
     near.start_caller("shop", ProxyKind::Own, &upstreams[1..]).await;
 

@@ -24,6 +24,10 @@ const UNADVISED_INTERVAL_MS: u64 = 5000;
 const PATH_CHOICES: u32 = 6;
 const PATH_RETRIES: u32 = 64;
 
+/// A gateway that does not know the instance of a path yet connects it to another one. A busy connection would stay there
+/// for ever, and a much shorter age would delay many calls by a handshake across the WAN.
+const PATH_CONNECTION_AGE_MS: u64 = 300_000;
+
 /// What the clusters of upstreams need to know about a proxy that has the setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AdaptiveProxy {
@@ -104,6 +108,8 @@ pub(super) fn add_to_upstream(cluster: &mut Cluster, has_panic_threshold: bool, 
 
 /// A lost mesh gateway takes half of a caller's paths at once.
 pub(super) fn prepare_for_paths(cluster: &mut Cluster, proxy: AdaptiveProxy) {
+    cluster.pool.age_ms.get_or_insert(PATH_CONNECTION_AGE_MS);
+
     if proxy.form == ListenerForm::BuiltInProxy {
         cluster.paths = PathSupport::BuiltIn;
         if let Balance::LeastRequest { choices, .. } = &mut cluster.balance {

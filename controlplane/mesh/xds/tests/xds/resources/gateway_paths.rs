@@ -20,7 +20,7 @@ use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::listener::Listener;
 use weft_state::{State, StateView};
-use weft_xds::resources::ProxyCompiler;
+use weft_xds::resources::{ProxyCompiler, to_json};
 use weft_xds::set::{ResourceSet, ResourceType};
 
 use super::authority;
@@ -126,6 +126,20 @@ fn an_explicit_choice_count_holds_behind_gateways() {
 
     assert_eq!(choices(json!({"Policy": "least_request"})), 6);
     assert_eq!(choices(json!({"Policy": "least_request", "LeastRequestConfig": {"ChoiceCount": 2}})), 2);
+}
+
+#[test]
+fn the_connections_of_paths_have_a_limited_age() {
+    for (defaults, age) in [(json!({}), "300s"), (json!({"Pool": {"MaxAge": "1h"}}), "3600s")] {
+        let mut commands = importer_commands(&exporter(3), true);
+        commands.push(entry("service-defaults", "api", json!({"Protocol": "grpc"})));
+        commands.push(entry("service-defaults", "shop", json!({"UpstreamConfig": {"Defaults": defaults}})));
+        let set = compiled(&replay(&commands), "web", true);
+
+        let resource = set.iter(ResourceType::Cluster).find(|cluster| cluster.name().contains("dc2")).unwrap();
+        let cluster = to_json(resource).unwrap().to_string();
+        assert!(cluster.contains(&format!(r#""max_connection_duration":"{age}""#)), "{cluster}");
+    }
 }
 
 #[test]
