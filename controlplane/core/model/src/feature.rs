@@ -195,6 +195,9 @@ pub const DETACHMENT: u32 = VERSION_0_5;
 /// The feature level from which `weft k8s link` can link two Kubernetes clusters.
 pub const LINKED_CLUSTERS: u32 = VERSION_0_5;
 
+/// The feature level from which a `service-intentions` entry keeps its other fields when its only source is renamed.
+pub const RENAMED_SOURCES: u32 = VERSION_0_5;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers

@@ -3,7 +3,7 @@
 use weft_model::ErrorCode::DuplicateIntention;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{Kind, ServiceIntentions, Source};
-use weft_model::feature::CONSUL_FORMS;
+use weft_model::feature::{CONSUL_FORMS, RENAMED_SOURCES};
 use weft_model::intention::Legacy;
 use weft_model::names::namespace::explicit;
 use weft_model::{ApplyError, Reply, ServiceName};
@@ -14,11 +14,20 @@ impl Txn {
     /// Creates or replaces one intention, which is a source in its destination's `service-intentions` entry.
     pub(super) fn intention_upsert(&mut self, write: &IntentionWrite) -> Result<Reply, ApplyError> {
         let key = (Kind::ServiceIntentions, write.destination.as_str().to_owned());
-        let create_index = self.state.config.get(&key).map(|stored| stored.create_index);
+        let previous = self.state.config.get(&key).cloned();
+        let create_index = previous.as_ref().map(|stored| stored.create_index);
         let legacy = self.legacy_part(write)?;
+        // If the write renames the only source, `legacy_part` has removed the entry.
         let is_recreated = !self.state.config.contains_key(&key);
 
         let mut entry = self.intentions_of(&write.destination);
+        if is_recreated
+            && self.state.level() >= RENAMED_SOURCES
+            && let Some(previous) = previous.as_ref().and_then(|stored| stored.value.document::<ServiceIntentions>())
+        {
+            entry = ServiceIntentions { sources: Vec::new(), ..previous.clone() };
+        }
+
         let source = Source {
             name: write.source.clone(),
             action: write.action,
@@ -38,7 +47,6 @@ impl Txn {
         self.check_jwt_providers(&entry)?;
         self.put_config(entry);
 
-        // If the write renames the only source, `legacy_part` has removed the entry. It keeps its create index.
         if is_recreated
             && self.state.level() >= CONSUL_FORMS
             && let Some(create_index) = create_index

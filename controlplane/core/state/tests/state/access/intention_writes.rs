@@ -3,7 +3,7 @@
 use serde_json::json;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::Kind;
-use weft_model::feature::{CONSUL_FORMS, LEVEL};
+use weft_model::feature::{CONSUL_FORMS, LEVEL, RENAMED_SOURCES};
 use weft_model::intention::{Action, Legacy, Permission, Rule};
 use weft_model::{Command, Timestamp};
 
@@ -98,6 +98,26 @@ fn renaming_the_only_source_keeps_the_create_index() {
 
         world.accepts(deny("api", "db", update("a")));
         assert_eq!(world.view().intentions()[0].create_index, if is_kept { created } else { world.index() });
+    }
+}
+
+#[test]
+fn renaming_the_only_source_keeps_the_jwt_requirement() {
+    for (level, is_kept) in [(RENAMED_SOURCES, true), (RENAMED_SOURCES - 1, false)] {
+        let mut world = cluster(level);
+        require_jwt(&mut world);
+        world.accepts(entry(json!({
+            "Kind": "service-intentions", "Name": "db", "JWT": { "Providers": [{ "Name": "okta" }] },
+            "Sources": [{ "Name": "web", "Action": "allow" }],
+        })));
+        world.accepts(deny("job", "db", creation("a")));
+        world.accepts(Command::IntentionDelete(IntentionKey::Exact { source: "web".into(), destination: "db".into() }));
+
+        world.accepts(deny("api", "db", update("a")));
+
+        let all = world.view().intentions();
+        assert_eq!(pairs(&all), ["api => db"]);
+        assert_eq!(all[0].jwt.is_some(), is_kept, "level {level}");
     }
 }
 
