@@ -216,8 +216,8 @@ fn expanded(call: &ApiCall, view: &StateView<'_>, token: &Token) -> Expanded {
     Expanded {
         expanded_policies: policies.map(|policy| PolicyRow::whole(&policy)).collect(),
         expanded_roles: roles.iter().map(|role| RoleRow::new(view, role)).collect(),
-        agent_acl_default_policy: call.host.agent.default_policy.as_str(),
-        agent_acl_down_policy: "extend-cache",
+        agent_acl_default_policy: call.host.agent.acl_default_policy.as_str(),
+        agent_acl_down_policy: call.host.agent.acl_down_policy.as_str(),
         resolved_by_agent: call.own_node().as_str().to_owned(),
     }
 }

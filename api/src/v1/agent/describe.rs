@@ -101,7 +101,7 @@ fn debug_config(call: &ApiCall, current: &Node) -> Value {
     let agent: &AgentInfo = &call.host.agent;
     let node = &agent.node;
     json!({
-        "ACLDefaultPolicy": agent.default_policy.as_str(),
+        "ACLDefaultPolicy": agent.acl_default_policy.as_str(),
         "ACLsEnabled": call.host.access.enabled(),
         "AdvertiseAddrLAN": current.address,
         "ConnectEnabled": true,

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tower::ServiceExt as _;
 use tracing::Level;
 use uuid::Uuid;
-use weft_host::access::{AccessControl, AccessOff};
+use weft_host::access::{AccessControl, AccessOff, DownPolicy};
 use weft_host::admission::Admission;
 use weft_host::metrics::ApiMetrics;
 use weft_host::{
@@ -224,7 +224,8 @@ fn info(default_policy: DefaultPolicy) -> AgentInfo {
         sidecar_ports: (21000, 21255),
         transparent_sidecars: weft_host::TransparentSidecars::default(),
         patch_locks: weft_host::PatchLocks::default(),
-        default_policy,
+        acl_default_policy: default_policy,
+        acl_down_policy: DownPolicy::default(),
         limits: weft_host::http_settings::RequestLimits::default(),
         telemetry: Telemetry { prometheus: true, ..Telemetry::default() },
         envoy_versions: vec!["1.40.0".into()],

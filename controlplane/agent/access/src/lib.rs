@@ -26,8 +26,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use weft_ca::seal::Keyring;
 use weft_host::access::{
-    AccessControl, AgentToken, AuthMethodError, Bearer, BearerName, LoginError, NoServer, OidcError, OidcLogin,
-    SetTokenError, TokenLabel, UnknownToken, Verified,
+    AccessControl, AgentToken, AuthMethodError, Bearer, BearerName, DownPolicy, LoginError, NoServer, OidcError,
+    OidcLogin, SetTokenError, TokenLabel, UnknownToken, Verified,
 };
 use weft_host::audit::AuditLog;
 use weft_host::documents::acl::{OidcAuthUrlRequest, OidcCallbackRequest};
@@ -35,7 +35,7 @@ use weft_model::acl::{AuthMethod, Authorizer, Fallback, NamedResource, Rule, Rul
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, NodeName, decode};
-use weft_settings::{AclConfig, Config, DownPolicy, saved_tokens};
+use weft_settings::{AclConfig, Config, saved_tokens};
 use weft_state::{Grant, State, secret_hash};
 
 use agent_tokens::AgentTokens;

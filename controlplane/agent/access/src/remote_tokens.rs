@@ -11,11 +11,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use uuid::Uuid;
 use weft_base::recent::Recent;
-use weft_host::access::TokenLabel;
+use weft_host::access::{DownPolicy, TokenLabel};
 use weft_model::Timestamp;
 use weft_model::acl::{Rules, SecretHash};
 use weft_model::secret::Secret;
-use weft_settings::DownPolicy;
 
 /// How long a token is not resolved again after the servers could not be queried.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

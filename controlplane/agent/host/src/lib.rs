@@ -51,7 +51,7 @@ use weft_model::secret::Secret;
 use weft_model::{Author, CheckId, Datacenter, NodeName, ServiceName, Timestamp};
 use weft_state::Store;
 
-use crate::access::AccessControl;
+use crate::access::{AccessControl, DownPolicy};
 use crate::admission::Admission;
 use crate::http_settings::RequestLimits;
 use crate::metrics::ApiMetrics;
@@ -165,8 +165,10 @@ pub struct AgentInfo {
     pub sidecar_ports: (u16, u16),
     pub transparent_sidecars: TransparentSidecars,
     pub patch_locks: PatchLocks,
-    /// The default intention policy of the configuration. Decisions use [`Mesh::default_policy`].
-    pub default_policy: DefaultPolicy,
+    /// `acl.default_policy`. The default of intentions is [`Mesh::default_policy`].
+    pub acl_default_policy: DefaultPolicy,
+    /// `acl.down_policy`.
+    pub acl_down_policy: DownPolicy,
     /// Limits on the wait time of blocking queries and on the size of requests.
     pub limits: RequestLimits,
     /// The `telemetry` configuration.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use weft_host::access::AgentToken;
+use weft_host::access::{AgentToken, DownPolicy};
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 
@@ -26,17 +26,6 @@ pub struct AclConfig {
     pub down_policy: DownPolicy,
     /// Whether the secrets of new tokens are kept, sealed, and whether those who may write a secret can read it.
     pub reveals_secrets: bool,
-}
-
-/// How a client agent resolves tokens while no server is reachable. Servers always hold the ACL state themselves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DownPolicy {
-    Allow,
-    Deny,
-    /// Use the cached permissions of a token even after their TTL. Also stands for Consul's `async-cache`, which
-    /// differs only in whether requests wait for the refresh.
-    #[default]
-    ExtendCache,
 }
 
 impl Default for AclConfig {

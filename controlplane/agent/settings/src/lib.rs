@@ -59,7 +59,7 @@ use weft_model::{Datacenter, Faults, NodeName};
 
 use watches::Watch;
 
-pub use acl::{AclConfig, DownPolicy};
+pub use acl::AclConfig;
 pub use audit::AuditSink;
 pub use diff::SetKeys;
 pub use federation::FederationConfig;

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Map, Value};
+use weft_host::access::DownPolicy;
 use weft_model::GoDuration;
 use weft_model::catalog::Meta;
 use weft_model::config_entry::CollectorAddress;
@@ -12,7 +13,7 @@ use weft_model::decode;
 use weft_model::intention::DefaultPolicy;
 use weft_model::secret::Secret;
 
-use super::{DownPolicy, Port, secret_file, sockaddr};
+use super::{Port, secret_file, sockaddr};
 use crate::join_secret::JoinSecret;
 
 pub(super) fn text(value: &Value) -> Result<String, String> {

@@ -3,6 +3,7 @@
 use std::fs;
 
 use tempfile::TempDir;
+use weft_host::access::DownPolicy;
 use weft_model::intention::DefaultPolicy;
 
 use super::*;

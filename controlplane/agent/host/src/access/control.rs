@@ -77,6 +77,29 @@ pub trait AccessControl: Send + Sync {
     }
 }
 
+/// How a client agent resolves tokens while no server is reachable. Servers always hold the ACL state themselves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DownPolicy {
+    Allow,
+    Deny,
+    /// Use the cached permissions of a token even after their TTL. Also stands for Consul's `async-cache`, which
+    /// differs only in whether requests wait for the refresh.
+    #[default]
+    ExtendCache,
+}
+
+impl DownPolicy {
+    /// The value of `acl.down_policy`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Deny => "deny",
+            Self::ExtendCache => "extend-cache",
+        }
+    }
+}
+
 /// The error for an ACL token that does not exist or has expired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownToken;

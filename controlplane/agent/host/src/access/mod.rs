@@ -7,7 +7,7 @@ mod refusal_lines;
 
 pub use bearer::{Bearer, BearerName, TokenLabel};
 pub use control::{
-    AccessControl, AccessOff, AgentToken, AuthMethodError, LoginError, NoServer, OidcError, OidcLogin, SetTokenError,
-    UnknownToken, Verified,
+    AccessControl, AccessOff, AgentToken, AuthMethodError, DownPolicy, LoginError, NoServer, OidcError, OidcLogin,
+    SetTokenError, UnknownToken, Verified,
 };
 pub use refusal_lines::RefusalLines;

@@ -92,3 +92,18 @@ async fn an_expanded_token_has_its_own_policies_and_those_of_its_roles_once() {
     assert_eq!(expanded["ResolvedByAgent"], "n1");
     assert!(!answer.body.contains(&secret));
 }
+
+#[tokio::test]
+async fn an_agent_reports_the_policies_of_its_acls_and_not_that_of_intentions() {
+    let mut flags = flags_with(r#"down_policy = "deny""#);
+    flags.hcl.push(r#"default_intention_policy = "allow""#.to_owned());
+    let (_agent, client) = start_with(&flags).await;
+    token(&client, json!({"AccessorID": ACCESSOR})).await;
+
+    let expanded = client.get(&format!("{TOKEN}/{ACCESSOR}?token={ROOT}&expanded=true")).await.json();
+    assert_eq!(expanded["AgentACLDefaultPolicy"], "deny");
+    assert_eq!(expanded["AgentACLDownPolicy"], "deny");
+
+    let agent = client.get(&format!("/v1/agent/self?token={ROOT}")).await.json();
+    assert_eq!(agent["DebugConfig"]["ACLDefaultPolicy"], "deny");
+}
