@@ -38,6 +38,15 @@ fn enforced_permissions_are_listed_between_the_token_and_the_default_policy() {
 }
 
 #[test]
+fn a_header_that_matches_in_any_case_is_listed_as_such() {
+    let permission = on_header("allow", json!({"Name": "x-tenant", "Exact": "blue", "IgnoreCase": true}));
+    assert_eq!(
+        listed(&[of_web(json!([permission]))], HTTP_DENY)[0],
+        "allow header x-tenant: blue (any case) (allowed by intention web => api, permission 0)"
+    );
+}
+
+#[test]
 fn grants_are_listed_with_their_end_and_partial_ones_only_for_http() {
     let partial = needing_token(grant("web", json!([on_prefix("allow", "/a"), on_prefix("allow", "/b")])));
     let intentions =
