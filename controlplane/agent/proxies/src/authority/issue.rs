@@ -39,7 +39,9 @@ pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> 
     let current_signer = || leaves.signer.of(current_ca(store)?.value, keys).map_err(|error| unavailable(&error));
     let lifetime = current_signer()?.settings.leaf_cert_ttl.0;
 
-    let until = (store.current().level() >= REVOCABLE_LEAVES).then(|| now().plus(lifetime));
+    // The leaf counts from the same time as its record, or a slow commit would let it outlast the record.
+    let issued_at = now();
+    let until = (store.current().level() >= REVOCABLE_LEAVES).then(|| issued_at.plus(lifetime));
     let command = Command::CaIssue { service: key.service.clone(), holder: key.holder, until };
     let (index, reply) = store.propose(command).await.map_err(|error| unavailable(&error))?;
     let Reply::Serial(serial_number) = reply else {
@@ -50,7 +52,8 @@ pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> 
     let signer = current_signer()?;
     let datacenter = datacenter.clone();
     let key = key.clone();
-    let signing = weft_tasks::spawn_blocking(move || sign(&signer, &datacenter, &key, holder, serial_number));
+    let signing =
+        weft_tasks::spawn_blocking(move || sign(&signer, &datacenter, &key, holder, serial_number, issued_at));
     let leaf = signing.await.map_err(|error| unavailable(&error))?;
     let leaf = leaf.map_err(|error| unavailable(&error))?;
     Ok(IssuedLeaf { leaf: leaf.into(), index, create_index: index })
@@ -98,6 +101,7 @@ fn sign(
     LeafKey { service, holder: accessor }: &LeafKey,
     holder: KeyHolder,
     serial_number: u64,
+    issued_at: Timestamp,
 ) -> Result<Leaf, CaError> {
     let (request, key) = match holder {
         KeyHolder::Agent => {
@@ -109,7 +113,7 @@ fn sign(
     };
     let params = LeafParams {
         serial_number,
-        now: now(),
+        now: issued_at,
         ttl: settings.leaf_cert_ttl.0,
         holder: accessor.map(weft_state::holders::holder_of),
     };
