@@ -195,7 +195,8 @@ pub const DETACHMENT: u32 = VERSION_0_5;
 /// The feature level from which `weft k8s link` can link two Kubernetes clusters.
 pub const LINKED_CLUSTERS: u32 = VERSION_0_5;
 
-/// The feature level from which a `service-intentions` entry keeps its other fields when its only source is renamed.
+/// The feature level from which a renamed intention keeps its audit mode, and the other fields of an entry whose only
+/// source it is.
 pub const RENAMED_SOURCES: u32 = VERSION_0_5;
 
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.

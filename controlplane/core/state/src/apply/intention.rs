@@ -16,6 +16,7 @@ impl Txn {
         let key = (Kind::ServiceIntentions, write.destination.as_str().to_owned());
         let previous = self.state.config.get(&key).cloned();
         let create_index = previous.as_ref().map(|stored| stored.create_index);
+        let audit = self.state.level() >= RENAMED_SOURCES && self.updates_audited_source(write);
         let legacy = self.legacy_part(write)?;
         // If the write renames the only source, `legacy_part` has removed the entry.
         let is_recreated = !self.state.config.contains_key(&key);
@@ -34,6 +35,7 @@ impl Txn {
             permissions: write.permissions.clone(),
             description: write.description.clone(),
             legacy,
+            audit,
             ..Source::default()
         };
         match entry.sources.iter_mut().find(|known| is_source(known, &source.name)) {
@@ -107,6 +109,13 @@ impl Txn {
                 Ok(Some(Legacy { id: id.clone(), meta: meta.clone(), created_at, updated_at: self.at }))
             }
         }
+    }
+
+    /// Whether the write is an update by ID of an intention in audit mode.
+    fn updates_audited_source(&self, write: &IntentionWrite) -> bool {
+        let IntentionForm::LegacyUpdate { id, .. } = &write.form else { return false };
+        let Some((source, destination)) = self.find_legacy(id) else { return false };
+        self.stored_source(&source, &destination).is_some_and(|known| known.audit)
     }
 
     /// The stored intention with this source and destination.

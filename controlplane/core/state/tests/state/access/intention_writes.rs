@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, ServiceIntentions};
 use weft_model::feature::{CONSUL_FORMS, LEVEL, RENAMED_SOURCES};
 use weft_model::intention::{Action, Legacy, Permission, Rule};
 use weft_model::{Command, Timestamp};
@@ -10,6 +10,7 @@ use weft_model::{Command, Timestamp};
 use super::intention_queries::pairs;
 use super::support::{entry, require_jwt};
 use crate::revoked::cluster;
+use crate::support::sessions::World;
 
 #[test]
 fn a_write_by_name_keeps_the_audit_mode_and_the_source_of_a_peer() {
@@ -119,6 +120,28 @@ fn renaming_the_only_source_keeps_the_jwt_requirement() {
         assert_eq!(pairs(&all), ["api => db"]);
         assert_eq!(all[0].jwt.is_some(), is_kept, "level {level}");
     }
+}
+
+#[test]
+fn a_renamed_intention_keeps_its_audit_mode_and_the_metadata_of_its_entry() {
+    for (level, is_kept) in [(RENAMED_SOURCES, true), (RENAMED_SOURCES - 1, false)] {
+        let mut world = cluster(level);
+        world.accepts(deny("web", "db", creation("a")));
+        let mut audited = only_entry(&world);
+        audited.sources[0].audit = true;
+        audited.meta.insert("team".to_owned(), "shop".to_owned());
+        world.accepts(Command::ConfigUpsert { entry: Box::new(audited.into()), cas: None });
+
+        world.accepts(deny("api", "db", update("a")));
+
+        let renamed = only_entry(&world);
+        assert_eq!(renamed.sources[0].audit, is_kept, "level {level}");
+        assert_eq!(renamed.meta.contains_key("team"), is_kept, "level {level}");
+    }
+}
+
+fn only_entry(world: &World) -> ServiceIntentions {
+    world.view().config_entries(Kind::ServiceIntentions)[0].value.document().cloned().unwrap()
 }
 
 fn deny(source: &str, destination: &str, form: IntentionForm) -> Command {
