@@ -46,13 +46,15 @@ struct Watched {
 }
 
 impl Secrets {
-    /// Begins a new stream, and returns the renewals that Envoy may lack.
+    /// Begins a new stream, and returns the rollbacks and renewals that Envoy may lack.
     pub(super) fn begin_stream(&mut self) -> Vec<DeltaDiscoveryResponse> {
         self.reported = ReportedFaults::default();
         self.rejection = None;
 
         self.check_files();
-        self.watched.values().filter(|watched| watched.is_unanswered).map(Watched::renewal).collect()
+        let rolled_back = self.watched.values().filter(|watched| watched.refusal.is_some());
+        let unanswered = self.watched.values().filter(|watched| watched.is_unanswered);
+        rolled_back.chain(unanswered).map(Watched::renewal).collect()
     }
 
     /// Checks all secrets, and returns a renewal for each one whose files have a new, usable content.

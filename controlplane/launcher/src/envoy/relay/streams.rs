@@ -25,7 +25,7 @@ use super::secrets::Secrets;
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How long the relay waits for Envoy's answer to a renewal before it continues.
-const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// The maximum size of a request. It is generous, because the control plane enforces a lower one.
 const REQUEST_MAX: usize = 64 << 20;
 
