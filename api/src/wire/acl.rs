@@ -116,7 +116,7 @@ pub struct Expanded {
     /// The agent's `acl.default_policy`.
     #[serde(rename = "AgentACLDefaultPolicy", skip_deserializing)]
     pub(crate) agent_acl_default_policy: &'static str,
-    /// The agent's `acl.down_policy`.
+    /// The agent's `acl.down_policy`. `async-cache` is reported as `extend-cache`, which it equals.
     #[serde(rename = "AgentACLDownPolicy", skip_deserializing)]
     pub(crate) agent_acl_down_policy: &'static str,
     /// The name of the agent that has answered.
