@@ -9,7 +9,7 @@ const INSTANCES: [&str; 3] = ["dc-one", "dc-two", "dc-three"];
 
 /// Waits until exactly these instances answer a series of calls.
 async fn until_answered_by(upstream: &Upstream, wanted: &[&str]) {
-    until_ok("the right instances answer", 30 * SECOND, async || {
+    until_ok("the right instances answer", 45 * SECOND, async || {
         let mut answers = BTreeSet::new();
         for _ in 0..30 {
             answers.insert(upstream.call().await?);

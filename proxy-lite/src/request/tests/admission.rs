@@ -357,13 +357,14 @@ fn a_client_is_denied_once_no_policy_names_it_or_the_listener_is_gone() {
     }
 }
 
-/// Policies end at whole seconds of the system clock, so this test waits for the next one.
+/// Policies end at whole seconds of the system clock, so this test has to wait.
 #[test]
 fn a_client_is_denied_when_its_policy_ends_without_a_new_configuration() {
     run(async {
-        let listener = Listener::new(Vec::new()).allowing(&[(&ending_in(1), id("web"), ANY_REQUEST)]);
+        let listener = Listener::new(Vec::new()).allowing(&[(&ending_in(3), id("web"), ANY_REQUEST)]);
         let current = ListenerHandle::new(Arc::clone(&listener.live));
         let web = service("web");
+        assert_eq!(listener.decision(&web, &[]), FORWARDED);
 
         // In a task of its own, the wait is not woken by the timer of the test.
         let waiting = Rc::clone(&web);
