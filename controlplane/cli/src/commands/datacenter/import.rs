@@ -30,6 +30,7 @@ pub(crate) enum Extent {
     /// Also new entries for all services.
     Global,
     /// Also those for which this function holds, given the primary's entry and the imported one.
+    #[cfg_attr(not(feature = "k8s"), expect(dead_code, reason = "only `weft k8s link` replaces entries"))]
     Replacing(fn(&Value, &Value) -> bool),
 }
 
@@ -49,6 +50,7 @@ pub(crate) async fn config_entries(client: &Client) -> Result<Vec<Entry>, Failur
 }
 
 /// The config entries that no import copies.
+#[cfg(feature = "k8s")]
 pub(crate) async fn temporary_entries(client: &Client) -> Result<Vec<Entry>, Failure> {
     entries_of(client, |kind| TEMPORARY_KINDS.contains(&kind)).await
 }
