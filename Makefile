@@ -66,13 +66,13 @@ install: setup ## build and install the optimized binary, its manual and Envoy i
 ##@ Whole runs (docs/development/checks.md); .ci/run is what every change must pass
 
 nightly: setup ## run the slow checks, and print a table; STAGES='sim fuzz', RESUME=jepsen, BOOK=servers
-	@$(ENV); scripts/checks/main.py run nightly $(if $(RESUME),--resume $(RESUME),$(STAGES))
+	@$(ENV); scripts/checks/main.py run nightly $(STAGES) $(if $(RESUME),--resume $(RESUME))
 
 soak: setup ## run the longest checks: Kubernetes, virtual machines, an hour of random faults; STAGES='sim fuzz', RESUME=selftest
-	@$(ENV); scripts/checks/main.py run soak $(if $(RESUME),--resume $(RESUME),$(or $(STAGES),$(if $(MINUTES),random-faults)))
+	@$(ENV); scripts/checks/main.py run soak $(STAGES) $(if $(RESUME),--resume $(RESUME),$(if $(STAGES),,$(if $(MINUTES),random-faults)))
 
 gate: setup ## run the checks of a release that have not passed for today's code; STAGES='sim fuzz'
-	@$(ENV); scripts/checks/main.py run gate $(STAGES)
+	@$(ENV); scripts/checks/main.py run gate $(STAGES) $(if $(RESUME),--resume $(RESUME))
 
 gate-status: setup ## list the checks of a release that have not passed for today's code
 	@$(ENV); scripts/checks/main.py status

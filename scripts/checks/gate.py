@@ -1,6 +1,7 @@
 """The release gate. A result counts for as long as the stage's command and the files that it covers stay the same."""
 
 import os
+from fnmatch import fnmatchcase
 from functools import cache
 
 import clone
@@ -11,16 +12,24 @@ from table import Stage, Table, Tier, UsageError, expected_minutes
 
 def run(table: Table, results: Results, names: list[str]) -> bool:
     """Runs the named stages, or else those that have not passed for today's code. Returns whether they passed."""
+    if not clone.head():
+        raise UsageError("the gate records results by commit, so it needs a clone with its history")
+
     stages = table.named(Tier.GATE, names) if names else [stage for stage, _ in open_stages(table, results)]
     for stage in stages:
         if changed := covered_changes(table, stage, clone.changed_since("HEAD")):
             raise UsageError(f"the gate records results by commit, so commit or remove the changes first: {changed}")
-    for variable in table.gate_unsets:
-        os.environ.pop(variable, None)
+
+    for variable in list(os.environ):
+        if not any(fnmatchcase(variable, pattern) for pattern in table.gate_keeps):
+            del os.environ[variable]
+
+    discarded = []
 
     def record(stage: Stage, result: Result) -> None:
         if changed := covered_changes(table, stage, clone.changed_since(result.commit)):
             print(f"{stage.name}: the result does not count, because files changed during the run: {changed}")
+            discarded.append(result)
         else:
             results.add(result)
 
@@ -32,7 +41,7 @@ def run(table: Table, results: Results, names: list[str]) -> bool:
         print()
 
     is_complete = print_status(table, results)
-    return all(result.passed for result in runner.finished) if names else is_complete
+    return runner.has_passed() and not discarded if names else is_complete
 
 
 def print_status(table: Table, results: Results) -> bool:

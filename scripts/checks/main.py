@@ -2,15 +2,17 @@
 """Runs the stages of .ci/checks.toml. Start it in the root of the clone, after `source scripts/env.sh`."""
 
 import argparse
+import fcntl
 import os
 import shutil
-import signal
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import gate
 from page import PAGE, updated_page
-from results import Results
+from results import Result, Results
 from runner import Runner
 from table import Stage, Table, Tier, UsageError, expected_minutes, read_table
 
@@ -33,43 +35,61 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
-def results_of(tier: Tier) -> Results:
+def cache() -> Path:
     if "WEFT_CACHE" not in os.environ:
         raise UsageError("WEFT_CACHE is not set: run `source scripts/env.sh` first")
-    return Results(Path(os.environ["WEFT_CACHE"]) / tier)
+    return Path(os.environ["WEFT_CACHE"])
+
+
+@contextmanager
+def only_run() -> Iterator[None]:
+    """Refuses a second run with the same cache. It would overwrite the builds, logs and results of the first."""
+    cache().mkdir(parents=True, exist_ok=True)
+    with (cache() / "checks.lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise UsageError(f"another run of the checks uses {cache()}: wait for its end") from None
+        yield
 
 
 def run_tier(table: Table, tier: Tier, names: list[str], resume: str | None) -> bool:
-    results = results_of(tier)
-    if tier == Tier.GATE:
-        if resume:
-            raise UsageError("the gate needs no --resume: it always continues where it stopped")
-        results.folder.mkdir(parents=True, exist_ok=True)
-        return gate.run(table, results, names)
+    if resume and tier == Tier.GATE:
+        raise UsageError("the gate needs no RESUME: it always continues where it stopped")
+    if resume and names:
+        raise UsageError("RESUME and STAGES exclude each other")
 
-    if resume:
-        stages = resume_at(resume, table.stages(tier), results)
-    else:
-        stages = table.named(tier, names) or table.stages(tier)
+    results = Results(cache() / tier)
+    if tier != Tier.GATE and not resume and not names:
         shutil.rmtree(results.folder, ignore_errors=True)
     results.folder.mkdir(parents=True, exist_ok=True)
+    if tier == Tier.GATE:
+        return gate.run(table, results, names)
+
+    stages = table.named(tier, names) or table.stages(tier)
+    earlier = results_before(resume, stages, results) if resume else []
+    stages = [stage for stage in stages if all(result.stage != stage.name for result in earlier)]
+    results.replace([result for result in results.read() if all(result.stage != stage.name for stage in stages)])
 
     runner = Runner(stages, results, lambda _, result: results.add(result))
     runner.run()
-    rows = results.read()
-    runner.report(rows)
-    return all(result.passed for result in rows)
+    runner.report(earlier + runner.finished)
+    return runner.has_passed() and all(result.passed for result in earlier)
 
 
-def resume_at(name: str, stages: list[Stage], results: Results) -> list[Stage]:
-    """Forgets the results from the named stage on, and returns the stages that then have none."""
+def results_before(name: str, stages: list[Stage], results: Results) -> list[Result]:
+    """The results that a run keeps if it resumes at the named stage."""
     names = [stage.name for stage in stages]
     if name not in names:
         raise UsageError(f"{name}: expected one of {' '.join(names)}")
 
-    results.keep_only(names[: names.index(name)])
-    finished = {result.stage for result in results.read()}
-    return [stage for stage in stages if stage.name not in finished]
+    before = {(stage.name, stage.command): stage for stage in stages[: names.index(name)]}
+    kept = []
+    for result in results.read():
+        stage = before.get((result.stage, result.command))
+        if stage and (result.passed or not stage.is_required):
+            kept.append(result)
+    return kept
 
 
 def write_docs(table: Table, only_check: bool) -> bool:
@@ -96,11 +116,10 @@ def main() -> bool:
     if arguments.command == "docs":
         return write_docs(table, arguments.check) and gate_fits(table)
     if arguments.command == "status":
-        return gate.print_status(table, results_of(Tier.GATE))
+        return gate.print_status(table, Results(cache() / Tier.GATE))
 
-    # The background processes of a stage's shell ignore Ctrl-C, so pass it on to the process group as SIGTERM.
-    signal.signal(signal.SIGINT, lambda *_: os.killpg(0, signal.SIGTERM))
-    return run_tier(table, arguments.tier, arguments.stages, arguments.resume)
+    with only_run():
+        return run_tier(table, arguments.tier, arguments.stages, arguments.resume)
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from table import Stage, Table, Tier, expected_minutes
+from table import Stage, Table, Tier, UsageError, expected_minutes
 
 PAGE = Path("docs/development/checks.md")
 BEGIN = "<!-- begin: scripts/checks/main.py docs writes these tables from .ci/checks.toml -->\n"
@@ -11,8 +11,10 @@ END = "<!-- end -->\n"
 
 
 def updated_page(table: Table) -> str:
-    before, rest = PAGE.read_text().split(BEGIN)
-    _, after = rest.split(END)
+    before, _, rest = PAGE.read_text().partition(BEGIN)
+    _, end, after = rest.partition(END)
+    if not end:
+        raise UsageError(f"{PAGE} needs these two lines around its tables:\n{BEGIN}{END}")
 
     lines = ["| tier | stages | duration |", "|---|---|---|"]
     for tier in Tier:

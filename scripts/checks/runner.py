@@ -1,18 +1,34 @@
 """Runs stages in their lanes. A failed stage does not stop the others, unless it is required."""
 
 import os
+import signal
 import subprocess
 import sys
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import clone
 from results import Result, Results, clock
 from table import Lane, Stage
 
 LOG_TAIL_LINES = 60
+# How long the background processes of a finished stage may keep its output open.
+LINGER_SECONDS = 2
+
+
+def terminate(process: subprocess.Popen[bytes]) -> None:
+    """Ends a stage's process group. SIGINT would not do, because the background processes of a shell ignore it."""
+    with suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGTERM)
+
+
+def end_leftovers(process: subprocess.Popen[bytes], is_read: threading.Event) -> None:
+    process.wait()
+    if not is_read.wait(LINGER_SECONDS):
+        terminate(process)
 
 
 class Runner:
@@ -21,11 +37,18 @@ class Runner:
         self.results = results
         self.record = record
         self.finished: list[Result] = []
+        self.running: set[subprocess.Popen[bytes]] = set()
         self.has_stopped = False
+        self.is_interrupted = False
         self.began = time.monotonic()
         self.lock = threading.Lock()
 
     def run(self) -> None:
+        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+            # Under nohup, SIGHUP must stay ignored.
+            if signal.getsignal(number) != signal.SIG_IGN:
+                signal.signal(number, lambda *_: self.interrupt())
+
         self.run_lane(Lane.FIRST)
         with ThreadPoolExecutor(max_workers=2) as pool:
             spare = pool.submit(self.run_lane, Lane.SPARE)
@@ -36,14 +59,25 @@ class Runner:
             spare.result()
         self.run_lane(Lane.ALONE)
 
+    def interrupt(self) -> None:
+        self.is_interrupted = True
+        for process in list(self.running):
+            terminate(process)
+
+    def has_passed(self) -> bool:
+        return len(self.finished) == len(self.stages) and all(result.passed for result in self.finished)
+
     def run_lane(self, lane: Lane) -> None:
         for stage in self.stages:
-            if stage.lane != lane or self.has_stopped:
+            if stage.lane != lane or self.has_stopped or self.is_interrupted:
                 continue
 
             result = self.run_stage(stage)
+            if self.is_interrupted:
+                return
+
             with self.lock:
-                print(result.row(), flush=True)
+                print(result.row(result.commit), flush=True)
                 self.finished.append(result)
                 self.record(stage, result)
             if stage.is_required and not result.passed:
@@ -60,15 +94,33 @@ class Runner:
         environment.pop("MAKEFLAGS", None)
 
         process = subprocess.Popen(
-            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            command,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            process_group=0,
         )
+        self.running.add(process)
+        if self.is_interrupted:
+            terminate(process)
+
+        self.copy_output(stage, process)
+        self.running.remove(process)
+        return Result(stage.name, stage.command, commit, process.returncode == 0, round(time.monotonic() - began))
+
+    def copy_output(self, stage: Stage, process: subprocess.Popen[bytes]) -> None:
+        """Copies the output of a stage to its log and to the terminal, until the stage has ended."""
+        is_read = threading.Event()
+        threading.Thread(target=end_leftovers, args=(process, is_read), daemon=True).start()
+
         with process, self.results.log(stage.name).open("wb", buffering=0) as log:
             for line in process.stdout or []:
                 log.write(line)
                 text = line.decode(errors="replace").rstrip("\n")
                 with self.lock:
                     print(f"[{stage.name}] {text}", flush=True)
-        return Result(stage.name, stage.command, commit, process.returncode == 0, round(time.monotonic() - began))
+        is_read.set()
 
     def report(self, rows: list[Result]) -> None:
         """Prints the end of the log of each failed stage, and then the table."""
@@ -79,9 +131,15 @@ class Runner:
                 print("\n".join(log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]))
 
         print()
+        head = clone.head()
         for result in rows:
-            print(result.row())
+            print(result.row(head))
         print(f"{'this run':25} {clock(round(time.monotonic() - self.began))}")
-        if self.has_stopped:
-            print(f"A required stage has failed, so {len(self.stages) - len(self.finished)} others did not run.")
+
+        finished = {result.stage for result in self.finished}
+        unfinished = [stage.name for stage in self.stages if stage.name not in finished]
+        if self.is_interrupted:
+            print(f"The run was interrupted before the end of these stages: {' '.join(unfinished)}")
+        elif self.has_stopped:
+            print(f"A required stage has failed, so {len(unfinished)} others did not run.")
         sys.stdout.flush()

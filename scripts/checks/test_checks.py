@@ -10,7 +10,7 @@ from pathlib import Path
 from page import BEGIN, END
 
 MAIN = Path(__file__).resolve().with_name("main.py")
-HEAD = 'specific_paths = [".ci", "docs"]\ngate_unsets = ["ONLY"]\n'
+HEAD = 'specific_paths = [".ci", "docs"]\ngate_keeps = ["HOME", "PATH", "WEFT_C*"]\n'
 
 
 def stage(name: str, then: str = "true", lane: str = "alone", covers: str = "[]", more: str = "") -> str:
@@ -113,17 +113,55 @@ class Tiers(Case):
         self.table(stage("a", "false"), stage("b"), stage("c"), stage("d"))
         self.checks("run nightly a c", status=1)
         self.assertEqual(self.checks("run nightly --resume c", status=1), ["b", "c", "d"])
-        self.assertEqual(self.checks("run nightly b"), ["b"])
+        self.assertEqual(self.checks("run nightly b b"), ["b"])
+        self.assertEqual(self.checks("run nightly --resume d", status=1), ["d"])
+        self.checks("run nightly a --resume d", status=2)
+
+    def test_resume_repeats_a_changed_command_and_a_failed_build_and_names_other_commits(self) -> None:
+        build = stage("build", "[ -e $WEFT_CACHE/fixed ]", lane="first", more="required = true")
+        self.table(build, stage("a"), stage("b"), stage("c"))
+        self.checks("run nightly a b")
+        self.checks("run nightly build", status=1)
+
+        (self.cache / "fixed").touch()
+        self.table(build, stage("a"), stage("b", "true again"), stage("c"))
+        self.assertEqual(self.checks("run nightly --resume c"), ["build", "b", "c"])
+        self.assertRegex(self.output, r"\na +passed .* s  at \w{9}\nbuild +passed .* s\n")
+
+    def test_a_second_run_is_refused(self) -> None:
+        self.table(stage("a", f"{MAIN} run nightly b || [ $? = 2 ]"), stage("b"))
+        self.assertEqual(self.checks("run ci a"), ["a"])
+        self.assertIn("another run of the checks uses", self.output)
+
+    def test_a_signal_ends_the_background_processes_of_a_stage_and_fails_the_run(self) -> None:
+        for name in ["INT", "TERM"]:
+            self.table(stage("a", f"sleep 300 & kill -{name} $PPID; wait"), stage("b"))
+            self.assertEqual(self.checks("run ci", status=1), ["a"])
+            self.assertIn("interrupted before the end of these stages: a b", self.output)
+
+    def test_a_process_that_a_stage_leaves_behind_does_not_hold_the_run(self) -> None:
+        self.table(stage("a", "sleep 300 & true"), stage("b"))
+        self.assertEqual(self.checks("run ci"), ["a", "b"])
 
     def test_mistakes_in_the_table_are_refused(self) -> None:
         for mistake, reason in [
             (stage("a", more="requierd = true"), "unexpected fields: requierd"),
             (stage("a", lane="fast"), "'fast' is not a valid Lane"),
             (stage("a", covers='["dogs"]'), "the path dogs does not exist"),
+            (stage("a", covers='"docs"'), "in the stage a, covers must be a list of texts"),
+            (stage("a", more="gate.run = ''"), "in the stage a.gate, run must be a text that is not empty"),
+            (stage("a", more="gate.minutes = -5"), "minutes must be a whole number above 0"),
+            (stage("a", more="minutes = 5"), "has both minutes and an estimate"),
+            (stage("a") + stage("b").replace("stage.", "stages."), "the file has unexpected fields: stages"),
+            (stage("a", lane='"'), ".ci/checks.toml: Unterminated string"),
         ]:
             self.table(mistake)
             self.checks("run ci", status=2)
             self.assertIn(reason, self.output)
+
+    def test_the_table_may_be_saved_by_windows(self) -> None:
+        self.commit(".ci/checks.toml", "\ufeff" + (HEAD + stage("a")).replace("\n", "\r\n"))
+        self.assertEqual(self.checks("run ci"), ["a"])
 
     def test_the_page_must_agree_with_the_table(self) -> None:
         self.table(stage("a"))
@@ -147,7 +185,7 @@ class Gate(Case):
     def test_it_continues_after_an_interruption(self) -> None:
         interrupt_once = "if mkdir $WEFT_CACHE/once; then kill -INT $PPID; sleep 30; fi"
         self.table(stage("a"), stage("b", interrupt_once), stage("c"))
-        self.assertEqual(self.checks("run gate", status=-15), ["a", "b"])
+        self.assertEqual(self.checks("run gate", status=1), ["a", "b"])
         self.assertEqual(self.checks("run gate"), ["b", "c"])
         self.assertEqual(self.checks("run gate"), [])
         self.assertIn("All 3 stages of the gate have passed", self.output)
@@ -188,10 +226,21 @@ class Gate(Case):
         (self.clone / "new.rs").unlink()
         self.checks("status", status=1)
         self.assertIn("has not run", self.output)
+        self.checks("run gate a", status=1)
+
+    def test_a_damaged_result_is_repeated(self) -> None:
+        self.table(stage("a"), stage("b"))
+        self.checks("run gate")
+        results = self.cache / "gate/results.jsonl"
+        results.write_text(results.read_text()[:-20])
+
+        self.assertEqual(self.checks("run gate"), ["b"])
+        self.assertIn("skipping line 2", self.output)
+        self.checks("status")
 
     def test_only_the_gate_ignores_variables_that_shorten_a_stage(self) -> None:
-        self.table(stage("a", "[ -z ${ONLY:-} ]"))
-        self.environment["ONLY"] = "mtls"
+        self.table(stage("a", "[ -z ${ANY_FILTER:-} ]"))
+        self.environment["ANY_FILTER"] = "mtls"
         self.checks("run gate")
         self.checks("run nightly", status=1)
 
