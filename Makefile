@@ -42,6 +42,7 @@ check: setup ## check the lock file, licences, format, scripts, clippy and docs;
 	@scripts/lint.sh
 	@scripts/checks/main.py docs --check
 	@scripts/checks/test_checks.py
+	@$(DEPLOY_TESTS)/checks-test.sh
 	@$(ENV); cargo clippy $(CHECKED) --all-targets -- -D warnings
 	@$(ENV); clippy-driver $(CNI_PLUGIN) --edition=2024 -Cpanic=abort --emit=metadata -o "$$CARGO_TARGET_DIR/check/weft-cni.rmeta" -D warnings
 	@$(ENV); RUSTDOCFLAGS='-D warnings' cargo doc $(CHECKED) --no-deps
