@@ -40,6 +40,10 @@ run() {
 version=$(sed -n 's/^version = "\(.*\)"$/\1/p' Cargo.toml)
 [ $# -gt 0 ] || { echo "expected readme, debian-13, ci or release" >&2; exit 2; }
 for part; do
+    [[ $part =~ ^(readme|debian-13|ci|release)$ ]] || { echo "$part: expected readme, debian-13, ci or release" >&2; exit 2; }
+done
+
+for part; do
     case $part in
         readme)
             mapfile -t commands < <(readme_commands)
@@ -51,7 +55,6 @@ for part; do
             mapfile -d '' commands < <("$here/workflow_commands.py" ".github/workflows/$part.yml" debian:12)
             run bookworm root "${commands[@]}"
             ;;
-        *) echo "$part: expected readme, debian-13, ci or release" >&2; exit 2 ;;
     esac
     echo "$part: passed on a bare machine"
 done
