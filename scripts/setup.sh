@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Installs the missing build tools on a Debian machine: a C++ compiler and libclang (RocksDB's bindings), python3-venv
 # (Envoy), e2fsprogs and mount (the disks of `make jepsen`), iproute2 and dig (the tests that run the book's commands),
-# nftables (the tests of transparent proxies), openssl, procps and strace (other programs that tests run), bzip2, unzip and
-# zstd (packages of conda-forge), curl, git, and Rust through rustup, because Debian's rustc is older than
-# rust-toolchain.toml requires. Then it provides RocksDB.
+# nftables (the tests of transparent proxies), netbase (the names of protocols in its listings), openssl, procps and strace
+# (other programs that tests run), bzip2, unzip and zstd (packages of conda-forge), curl, git, and Rust through rustup,
+# because Debian's rustc is older than rust-toolchain.toml requires. Then it provides RocksDB.
 # usage: setup.sh [PACKAGE...]        PACKAGE: more Debian packages to install. Prints nothing when nothing is missing
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,7 +14,7 @@ fi
 source scripts/env.sh
 
 packages=(bind9-dnsutils build-essential bzip2 ca-certificates curl e2fsprogs git iproute2 libclang-dev libsnappy-dev
-    libzstd-dev mount nftables openssl pkg-config procps python3-venv strace unzip zlib1g-dev zstd "$@")
+    libzstd-dev mount netbase nftables openssl pkg-config procps python3-venv strace unzip zlib1g-dev zstd "$@")
 
 # Without apt, nothing was installed. Name what is missing before anything is downloaded.
 check_tools() {
