@@ -1,6 +1,10 @@
 //! Rewrites the xDS messages about secrets. Envoy gets the content of usable files instead of their names, and
 //! the control plane gets a rejection (NACK) with the reason for a secret that cannot be used.
 
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
+
 use std::collections::BTreeMap;
 
 use weft_proto::Decode as _;
@@ -37,7 +41,7 @@ struct Watched {
     sent: Resource,
     /// The secret with the last usable content of its files.
     content: Option<Any>,
-    /// The content before the last renewal.
+    /// The content that Envoy had accepted before the last renewal.
     previous_content: Option<Any>,
     /// Whether Envoy has yet to answer a renewal.
     is_unanswered: bool,
@@ -51,7 +55,6 @@ impl Secrets {
         self.reported = ReportedFaults::default();
         self.rejection = None;
 
-        self.check_files();
         let rolled_back = self.watched.values().filter(|watched| watched.refusal.is_some());
         let unanswered = self.watched.values().filter(|watched| watched.is_unanswered);
         rolled_back.chain(unanswered).map(Watched::renewal).collect()
@@ -64,7 +67,13 @@ impl Secrets {
         let mut renewals = Vec::new();
         for watched in self.watched.values_mut() {
             let Some(content) = watched.secret.check() else { continue };
-            watched.previous_content = watched.content.replace(any(&content));
+
+            // Envoy may have rejected a renewal that it has not answered, so a rollback must not return to that one.
+            let replaced = watched.content.replace(any(&content));
+            if !watched.is_unanswered {
+                watched.previous_content = replaced;
+            }
+
             watched.is_unanswered = true;
             watched.refusal = None;
             renewals.push(watched.renewal());

@@ -105,9 +105,13 @@ async fn relay(
     let first_request = next_message(&mut from_envoy).await?;
 
     // This comes before connecting, so that Envoy gets renewed certificates even while the control plane is down.
-    let renewals = secrets.begin_stream();
+    // What the last stream has left open goes first, because a bad renewal in it would make Envoy reject the new ones.
+    let unfinished = secrets.begin_stream();
     let first_request = secrets.rewrite_request(first_request);
-    let later_requests = renew(renewals, secrets, &mut from_envoy, to_envoy).await?;
+    let mut later_requests = renew(unfinished, secrets, &mut from_envoy, to_envoy).await?;
+
+    let renewals = secrets.check_files();
+    later_requests.extend(renew(renewals, secrets, &mut from_envoy, to_envoy).await?);
 
     let opened = control_plane.open_ads(address, vec![first_request]).await;
     let (to_agent, mut from_agent) = opened.map_err(|error| Status::unavailable(format!("{address}: {error:#}")))?;
