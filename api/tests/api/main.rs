@@ -5,6 +5,7 @@ mod support;
 
 mod accept;
 mod admission;
+mod audited_intentions;
 mod author;
 mod blocking;
 mod central;

@@ -98,7 +98,7 @@ pub(crate) fn get(call: &ApiCall, view: &StateView<'_>) -> ApiResult {
     super::intention::answer(call, One(intention))
 }
 
-fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
+pub(super) fn find(view: &StateView<'_>, id: &str) -> Option<Intention> {
     view.intentions_where(|source| source.legacy.as_ref().is_some_and(|legacy| legacy.id.eq_ignore_ascii_case(id)))
         .into_iter()
         .next()

@@ -6,12 +6,13 @@ use weft_model::catalog::Meta;
 use weft_model::command::{IntentionForm, IntentionKey, IntentionWrite};
 use weft_model::config_entry::{ConfigEntry, ServiceIntentions, Source};
 use weft_model::decode::DefaultPartition;
+use weft_model::feature::RENAMED_SOURCES;
 use weft_model::intention::{Action, Permission};
 use weft_model::{Command, ErrorCode, Faults, ServiceName};
 use weft_state::StateView;
 
-use super::authorize;
 use super::names::{required, service};
+use super::{authorize, intention_by_id};
 use crate::answer::{Answer, ApiResult};
 use crate::call::ApiCall;
 use crate::error::ApiError;
@@ -147,13 +148,23 @@ pub(super) fn check_size(call: &ApiCall, write: &IntentionWrite) -> Result<(), A
 /// client that does not know this mode must not believe that its intention has an effect.
 pub(super) fn check_audit(call: &ApiCall, write: &IntentionWrite, audit: bool) -> Result<(), ApiError> {
     let state = call.host.store.current();
-    let stored = StateView::new(&state).intention(&write.source, &write.destination);
-    if stored.is_some_and(|stored| stored.is_audit) == audit {
+    let view = StateView::new(&state);
+
+    // An update by ID may rename the intention, which then keeps its mode.
+    let stored = if let IntentionForm::LegacyUpdate { id, .. } = &write.form
+        && state.level() >= RENAMED_SOURCES
+    {
+        intention_by_id::find(&view, id)
+    } else {
+        view.intention(&write.source, &write.destination)
+    };
+    if stored.as_ref().is_some_and(|stored| stored.is_audit) == audit {
         return Ok(());
     }
+
     let is = if audit { "is not" } else { "is" };
-    let source = &write.source;
-    let destination = &write.destination;
+    let source = stored.as_ref().map_or(&write.source, |stored| &stored.source);
+    let destination = stored.as_ref().map_or(&write.destination, |stored| &stored.destination);
     Err(ApiError::of(
         ErrorCode::Conflict,
         format!(
