@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use weft_ca::csr::{CheckedCsr, Grant};
@@ -31,6 +32,13 @@ pub(super) enum KeyHolder {
     Requester(CheckedCsr),
 }
 
+/// What the Raft log has recorded about a leaf before it is signed.
+struct Record {
+    serial_number: u64,
+    issued_at: Timestamp,
+    lifetime: Duration,
+}
+
 /// Issues a new leaf. Its index is that of its record in the Raft log, so that it stays the same after a restart.
 pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> Result<IssuedLeaf, AuthorityError> {
     let Leaves { store, keys, datacenter, .. } = leaves;
@@ -39,7 +47,8 @@ pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> 
     let current_signer = || leaves.signer.of(current_ca(store)?.value, keys).map_err(|error| unavailable(&error));
     let lifetime = current_signer()?.settings.leaf_cert_ttl.0;
 
-    // The leaf counts from the same time as its record, or a slow commit would let it outlast the record.
+    // The leaf gets the start and the lifetime of its record. Otherwise, a slow commit or a change of the CA's settings
+    // would let it outlast the record.
     let issued_at = now();
     let until = (store.current().level() >= REVOCABLE_LEAVES).then(|| issued_at.plus(lifetime));
     let command = Command::CaIssue { service: key.service.clone(), holder: key.holder, until };
@@ -52,8 +61,8 @@ pub(super) async fn issue(leaves: &Leaves, key: &LeafKey, holder: KeyHolder) -> 
     let signer = current_signer()?;
     let datacenter = datacenter.clone();
     let key = key.clone();
-    let signing =
-        weft_tasks::spawn_blocking(move || sign(&signer, &datacenter, &key, holder, serial_number, issued_at));
+    let record = Record { serial_number, issued_at, lifetime };
+    let signing = weft_tasks::spawn_blocking(move || sign(&signer, &datacenter, &key, holder, &record));
     let leaf = signing.await.map_err(|error| unavailable(&error))?;
     let leaf = leaf.map_err(|error| unavailable(&error))?;
     Ok(IssuedLeaf { leaf: leaf.into(), index, create_index: index })
@@ -100,8 +109,7 @@ fn sign(
     datacenter: &Datacenter,
     LeafKey { service, holder: accessor }: &LeafKey,
     holder: KeyHolder,
-    serial_number: u64,
-    issued_at: Timestamp,
+    record: &Record,
 ) -> Result<Leaf, CaError> {
     let (request, key) = match holder {
         KeyHolder::Agent => {
@@ -112,9 +120,9 @@ fn sign(
         KeyHolder::Requester(request) => (request, PrivateKeyPem::default()),
     };
     let params = LeafParams {
-        serial_number,
-        now: issued_at,
-        ttl: settings.leaf_cert_ttl.0,
+        serial_number: record.serial_number,
+        now: record.issued_at,
+        ttl: record.lifetime.min(settings.leaf_cert_ttl.0),
         holder: accessor.map(weft_state::holders::holder_of),
     };
     let leaf = signer.sign(&request, params)?.with_key(service.clone(), key);
