@@ -44,10 +44,12 @@ class Runner:
         self.lock = threading.Lock()
 
     def run(self) -> None:
-        for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
-            # Under nohup, SIGHUP must stay ignored.
-            if signal.getsignal(number) != signal.SIG_IGN:
-                signal.signal(number, lambda *_: self.interrupt())
+        signals = [signal.SIGINT, signal.SIGTERM]
+        # Under nohup, SIGHUP must stay ignored.
+        if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
+            signals.append(signal.SIGHUP)
+        for number in signals:
+            signal.signal(number, lambda *_: self.interrupt())
 
         self.run_lane(Lane.FIRST)
         with ThreadPoolExecutor(max_workers=2) as pool:
