@@ -1,7 +1,7 @@
 //! The text of transactions, sets and single rules, as `nft -f` reads it.
 
 use crate::Statement::{Accept, RememberSource, SetTcpPort};
-use crate::{Cgroup, IpVersion, Operand, RecentAddresses, Script, Side, Table, TableId, Tag, packets};
+use crate::{Cgroup, Chain, IpVersion, Operand, RecentAddresses, Script, Side, Table, TableId, Tag, packets};
 
 const ID: TableId = TableId::REDIRECT_IPV4;
 const RECENT: RecentAddresses = RecentAddresses { name: "recent", version: IpVersion::V4, seconds: 3 };
@@ -30,6 +30,23 @@ fn appended_commands_come_last() {
     script.comment("first".to_owned());
     script.append(flush);
     assert_eq!(script.to_string(), "# first\ntable ip weft\nflush table ip weft\n");
+}
+
+#[test]
+fn an_inserted_rule_names_its_table_and_chain() {
+    let mut script = Script::default();
+    script.insert_rule(ID, "inbound".into(), packets().then(Accept));
+    assert_eq!(script.to_string(), "insert rule ip weft inbound accept\n");
+}
+
+#[test]
+fn a_chain_keeps_the_order_of_its_rules() {
+    let mut chain = Chain::regular("inbound");
+    chain.add(packets().ip_version(IpVersion::V6).then(Accept));
+    chain.add(packets().then(Accept));
+
+    let expected = "table ip weft {\n  chain inbound {\n    meta nfproto ipv6 accept\n    accept\n  }\n}\n";
+    assert_eq!(Table::new(ID, vec![chain]).to_string(), expected);
 }
 
 #[test]
