@@ -34,9 +34,10 @@ objects 'expected no /warning/' prints_no warning warns
 objects 'this failed' prints_no error refuses
 
 prints_only 'a|b' printf 'a\nb\n'
+objects 'this failed' prints_only '.*' refuses
 objects 'also got' prints_only a printf 'a\nb\n'
 
-for assertion in fails_with prints prints_no; do
+for assertion in fails_with prints prints_no prints_only; do
     objects 'expected a command' "$assertion" .
     for command in no-such-program ./no-such-file /dev/null calls_a_missing_program; do
         objects 'could not run' "$assertion" . "$command"

@@ -51,8 +51,9 @@ prints_no() {
 }
 # Whether a command succeeds, and prints one or more lines that all match as a whole: prints_only PATTERN COMMAND...
 prints_only() {
-    local output others
-    output=$("${@:2}") || { echo "expected only /$1/, but this failed: ${*:2}" >&2; return 1; }
+    local output status others
+    capture "${@:2}" || return
+    [ "$status" = 0 ] || { printf 'expected only /%s/, but this failed: %s\n%s\n' "$1" "${*:2}" "$output" >&2; return 1; }
     prints "$1" cat <<<"$output" || return
     others=$(grep -vxE -- "$1" <<<"$output" | sort | uniq -c) || true
     [ -z "$others" ] || { printf 'expected only /%s/, but also got:\n%s\n' "$1" "$others" >&2; return 1; }
