@@ -41,7 +41,9 @@ def run(table: Table, results: Results, names: list[str]) -> bool:
         print()
 
     is_complete = print_status(table, results)
-    return runner.has_passed() and not discarded if names else is_complete
+    if names:
+        return runner.has_passed() and not discarded
+    return is_complete
 
 
 def print_status(table: Table, results: Results) -> bool:
