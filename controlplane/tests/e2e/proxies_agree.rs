@@ -1,5 +1,5 @@
 //! The same requests and responses go directly, through Envoys, and through weft's own proxies. The own proxies equal one
-//! of the two others, or the proxy's README names the difference.
+//! of the two others, or the manual's page on that proxy names the difference.
 
 use std::collections::HashMap;
 use std::io;
@@ -220,8 +220,8 @@ async fn requests_and_responses_pass_as_directly_or_as_through_envoy() {
     let direct = serve(move |stream| application(stream, Arc::clone(&all), Arc::clone(&kept))).await;
     let through = async |pair| paths.to(direct, Protocol::Http, &pair).await;
     let running = [through([Envoy, Envoy]).await, through([Own(1), Own(1)]).await];
-    let readme = std::fs::read_to_string(repository().join("proxy-lite/README.md")).unwrap().to_lowercase();
-    let table = readme.split("## differences from envoy").nth(1).unwrap().split("\n## ").next().unwrap();
+    let page = std::fs::read_to_string(repository().join("docs/book/reference/proxy.md")).unwrap().to_lowercase();
+    let table = page.split("## differences from envoy").nth(1).unwrap().split("\n## ").next().unwrap();
     let mut wrong = Vec::new();
     for (number, (name, request, _)) in cases.iter().enumerate() {
         let observe = async |port: u16| {
@@ -240,7 +240,7 @@ async fn requests_and_responses_pass_as_directly_or_as_through_envoy() {
         let is_named = table.contains(&format!("| {} |", name.to_lowercase()));
         if ((own == directly && !AS_ENVOY.contains(name)) || own == envoy) == is_named || own.contains("Elapsed") {
             wrong.push(format!(
-                "{name} (in the README: {is_named})\n  direct {directly}\n  Envoy  {envoy}\n  own    {own}"
+                "{name} (in the manual: {is_named})\n  direct {directly}\n  Envoy  {envoy}\n  own    {own}"
             ));
         }
     }
