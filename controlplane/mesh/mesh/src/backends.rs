@@ -7,14 +7,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use weft_model::config_entry::{Backend, ConfigEntry, Kind, Protocol, ServiceResolver, VirtualPort};
+use weft_model::config_entry::{Backend, ConfigEntry, Kind, LoadBalancer, Protocol, ServiceResolver, VirtualPort};
 use weft_model::discovery_chain::{ChainError, Entries, Overrides, Request, Selection, Target, compile};
 use weft_model::{Datacenter, ServiceName};
 use weft_state::StateView;
 
 use crate::defaults::Defaults;
 use crate::endpoints;
-use crate::routing::{self, Action, Destination, Forward, Leg, Routing, Timeouts};
+use crate::routing::{self, Action, Balance, Destination, Forward, HashPolicy, Leg, Routing, Timeouts};
 
 /// The routing of a port at the assigned virtual IPs of a service.
 pub(crate) fn of_port(
@@ -54,6 +54,10 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
         else {
             continue;
         };
+        if let Some(balancer) = &resolver.load_balancer {
+            balance(&mut pooled, balancer, Defaults::of(view));
+        }
+
         let Some(forward) = pooled.forwards().last().cloned() else { continue };
         let legs = forward.legs.clone();
         replacements.insert(target.clone(), Replacement { legs, targets: pooled.targets, settings: Some(forward) });
@@ -61,6 +65,25 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
 
     limit_legs(&mut routing, &mut replacements);
     replaced(routing, &replacements)
+}
+
+/// Gives the backends of a resolver its load balancer, instead of those of their services.
+fn balance(pooled: &mut Routing, balancer: &LoadBalancer, defaults: Defaults) {
+    for forward in pooled.forwards() {
+        forward.hash = balancer.hash_policies.iter().map(HashPolicy::of).collect();
+        forward.is_sticky = forward.legs.len() > 1 && !forward.hash.is_empty();
+    }
+
+    // A target without a selection shares its cluster with the other routes to its service.
+    for (target, Destination { policy, failover }) in &mut pooled.targets {
+        let standbys = failover.iter_mut().map(|(standby, policy)| (&*standby, policy));
+        for (target, policy) in standbys.chain([(target, policy)]) {
+            if target.selection.is_some() {
+                policy.balance = Balance::of(Some(balancer), defaults);
+                policy.panic_percent = balancer.panic_threshold.or(policy.panic_percent);
+            }
+        }
+    }
 }
 
 /// Removes the replacements that bring the most legs while the routes would get too many.

@@ -118,7 +118,7 @@ impl HashPolicy {
         }
     }
 
-    pub(super) fn of(settings: &config_entry::HashPolicy) -> Self {
+    pub(crate) fn of(settings: &config_entry::HashPolicy) -> Self {
         let name = settings.field_value.clone();
         let hashed = match settings.field {
             HashField::Header => Hashed::Header(name.to_ascii_lowercase()),
