@@ -56,6 +56,7 @@ pub mod filter {
         pub use v3::ratelimit::v3 as ratelimit;
         pub use v3::rbac::v3 as rbac;
         pub use v3::router::v3 as router;
+        pub use v3::set_filter_state::v3 as set_filter_state;
         pub use v3::wasm::v3 as wasm;
     }
 

@@ -37,6 +37,12 @@ pub const PINGS_METADATA: &str = "weft.connection_keepalive";
 /// The key in the filter settings of a route under which the built-in proxy finds the limit on request bodies.
 pub const BODY_LIMIT: &str = "weft.body_limit";
 
+/// The name of the filter that asks the authorization service of a gateway's route, whose settings are in the route.
+pub const ROUTE_AUTHORIZER: &str = "weft.authorizer";
+
+/// The name of the filter with the rate limits for each client of a gateway. A route names its limit.
+pub const CLIENT_LIMITS: &str = "weft.client_limits";
+
 /// The beginning of the name of an RBAC policy with an end. The seconds since 1970 and a colon follow.
 pub const POLICY_UNTIL: &str = "weft:until:";
 

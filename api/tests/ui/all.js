@@ -13,6 +13,7 @@ import { history } from './history.js';
 import { large } from './large.js';
 import { live } from './live.js';
 import { manual } from './manual.js';
+import { oauth2Proxy } from './oauth2-proxy.js';
 import { pages } from './pages.js';
 import { signOn } from './sign-on.js';
 import { states } from './states.js';
@@ -36,6 +37,7 @@ describe('the web UI', () => {
     describe('live', { concurrency: 1 }, live);
     describe('federation', federation);
     describe('gateway', gateway);
+    describe('oauth2-proxy', { concurrency: 1 }, oauth2Proxy);
     describe('single sign-on', { concurrency: 1 }, signOn);
     describe('status', { concurrency: 1 }, status);
     describe('teams', { concurrency: 1 }, teams);

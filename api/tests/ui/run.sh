@@ -13,6 +13,13 @@ if [ ! -e "$packages/installed" ]; then
     (cd "$packages" && npm ci --silent --ignore-scripts --no-audit && touch installed)
 fi
 
+oauth2_proxy=oauth2-proxy-7.15.1-ha8f183a_0
+if [ ! -x "$WEFT_CACHE/$oauth2_proxy/bin/oauth2-proxy" ]; then
+    "$here/../../../scripts/conda.sh" "$WEFT_CACHE/$oauth2_proxy" \
+        "$oauth2_proxy.conda:8783036839c1f9ea9bf7225aa0c2ac33243628e574385eea63865077d99835f5"
+fi
+export OAUTH2_PROXY=$WEFT_CACHE/$oauth2_proxy/bin/oauth2-proxy
+
 "$packages/node_modules/.bin/tsc" --noEmit --allowJs --strictNullChecks --skipLibCheck --target esnext --module preserve \
     "$here/../../ui/app.js"
 

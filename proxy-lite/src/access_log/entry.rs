@@ -56,6 +56,8 @@ pub(crate) struct Entry<'a> {
     pub(crate) local: Option<&'a NetAddr>,
     /// The identity in the client's certificate.
     pub(crate) peer: Option<&'a Peer>,
+    /// The certificate of a gateway's client outside the mesh.
+    pub(crate) client: Option<&'a crate::tls::ClientCertificate>,
     /// The identity in this proxy's own certificate, if the client's connection uses TLS.
     pub(crate) own: Option<&'a Peer>,
     /// The server name that the client asked for in its TLS handshake.
@@ -95,6 +97,7 @@ impl Entry<'_> {
             remote: None,
             local: None,
             peer: None,
+            client: None,
             own: None,
             server_name: None,
             tls_version: None,

@@ -110,7 +110,12 @@ impl Operator {
             "DOWNSTREAM_PEER_URI_SAN" => Self::Text(|entry| entry.peer.map(|peer| peer.id.as_str())),
             "DOWNSTREAM_LOCAL_URI_SAN" => Self::Text(|entry| entry.own.map(|proxy| proxy.id.as_str())),
             "DOWNSTREAM_PEER_FINGERPRINT_256" => Self::Text(|entry| fingerprint(entry.peer?)),
-            "DOWNSTREAM_PEER_SUBJECT" => Self::Text(|entry| subject(entry.peer?)),
+            "DOWNSTREAM_PEER_SUBJECT" => Self::Text(|entry| match entry.client {
+                Some(client) => Some(&client.subject),
+                None => subject(entry.peer?),
+            }),
+            "DOWNSTREAM_PEER_ISSUER" => Self::Text(|entry| Some(&entry.client?.issuer)),
+            "DOWNSTREAM_PEER_CERT" => Self::Text(|entry| Some(&entry.client?.pem)),
             "DOWNSTREAM_LOCAL_SUBJECT" => Self::Text(|entry| subject(entry.own?)),
             _ => return None,
         })

@@ -45,6 +45,8 @@ pub(crate) struct AuthorizationService {
     pub(crate) of_refusal: Option<HeaderNames>,
     /// The headers of an approval that the client gets with the response.
     pub(crate) of_approval: HeaderNames,
+    /// The HTTP check of a gateway's route, which replaces the fields about paths and headers.
+    pub(crate) of_route: Option<super::RouteCheck>,
 }
 
 /// Matches for the names of headers.

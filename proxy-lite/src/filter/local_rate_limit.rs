@@ -4,6 +4,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -128,25 +129,16 @@ impl RateLimits {
             }
         }
 
-        let mut reply_headers = Vec::new();
-        for header in wire.response_headers_to_add.iter().filter_map(|header| header.header.as_ref()) {
-            if header.value.contains(['%', '\r', '\n']) {
-                return Err(format!("the header {} has no constant value", header.key));
-            }
-            reply_headers.extend_from_slice(format!("{}: {}\r\n", header.key, header.value).as_bytes());
-        }
-
-        let buckets_max = wire.max_dynamic_descriptors.map_or(BUCKETS_MAX, |max| max.value).max(1) as usize;
         let mut limits = Vec::new();
         for limit in &wire.rate_limits {
-            limits.push(Limit::read(limit, &wire.descriptors, buckets_max)?);
+            limits.push(Limit::read(limit, &wire.descriptors, buckets_max(wire))?);
         }
 
         Ok(Some(Self {
             limits,
             default: Bucket::read(wire.token_bucket.as_ref())?,
             is_default_for_all: wire.always_consume_default_token_bucket.is_none_or(|always| always.value),
-            reply_headers,
+            reply_headers: reply_headers(wire)?,
         }))
     }
 
@@ -164,6 +156,53 @@ impl RateLimits {
             }
         }
         (applies && !self.is_default_for_all) || self.default.take(now)
+    }
+}
+
+fn reply_headers(wire: &LocalRateLimit) -> Result<Vec<u8>, Fault> {
+    let mut lines = Vec::new();
+    for header in wire.response_headers_to_add.iter().filter_map(|header| header.header.as_ref()) {
+        if header.value.contains(['%', '\r', '\n']) {
+            return Err(format!("the header {} has no constant value", header.key));
+        }
+        lines.extend_from_slice(format!("{}: {}\r\n", header.key, header.value).as_bytes());
+    }
+    Ok(lines)
+}
+
+fn buckets_max(wire: &LocalRateLimit) -> usize {
+    wire.max_dynamic_descriptors.map_or(BUCKETS_MAX, |max| max.value).max(1) as usize
+}
+
+/// The limits for each client of a gateway, by the key with which routes name them.
+#[derive(Debug)]
+pub(crate) struct ClientLimits {
+    by_key: HashMap<String, Each>,
+    /// The lines of headers in the reply to a refused request.
+    pub(crate) reply_headers: Vec<u8>,
+}
+
+impl ClientLimits {
+    pub(crate) fn read(wire: &LocalRateLimit) -> Result<Self, Fault> {
+        let mut by_key = HashMap::new();
+        for descriptor in &wire.descriptors {
+            let [key, _address] = descriptor.entries.as_slice() else {
+                return Err("expected a key and an address for each descriptor".to_owned());
+            };
+            let rate = Bucket::read(descriptor.token_bucket.as_ref())?.rate;
+            by_key.insert(key.value.clone(), Each::new(rate, buckets_max(wire)));
+        }
+        Ok(Self { by_key, reply_headers: reply_headers(wire)? })
+    }
+
+    /// Takes a token from the bucket of a client. `false`: it is empty. The addresses of an IPv6 network share a bucket.
+    pub(crate) fn admit(&self, key: &str, client: Option<IpAddr>, now: Duration) -> bool {
+        let network = match client.map(|address| address.to_canonical()) {
+            Some(IpAddr::V4(address)) => address.octets().to_vec(),
+            Some(IpAddr::V6(address)) => address.octets()[..8].to_vec(),
+            None => Vec::new(),
+        };
+        self.by_key.get(key).is_none_or(|each| each.take(&network, bucket_time(now)))
     }
 }
 
@@ -190,9 +229,7 @@ impl Limit {
             }
 
             match entry.value.as_str() {
-                "" => {
-                    each = Some(Each { rate: bucket.rate, max, buckets: Mutex::default(), hasher: RandomState::new() })
-                }
+                "" => each = Some(Each::new(bucket.rate, max)),
                 value if matches!(part, Part::Caller) => named.push((without_datacenter(value).into_bytes(), bucket)),
                 value => named.push((value.into(), bucket)),
             }
@@ -264,6 +301,10 @@ impl Part {
 }
 
 impl Each {
+    fn new(rate: Rate, max: usize) -> Self {
+        Self { rate, max, buckets: Mutex::default(), hasher: RandomState::new() }
+    }
+
     fn take(&self, value: &[u8], now: u64) -> bool {
         let value = self.hasher.hash_one(value);
         let mut buckets = self.buckets.lock();

@@ -5,6 +5,7 @@ mod ext_authz;
 pub(crate) mod jwt;
 mod local_rate_limit;
 mod rbac;
+mod route_check;
 mod settings;
 mod shared_limit;
 #[cfg(test)]
@@ -12,7 +13,8 @@ mod shared_limit;
 pub(crate) mod tests;
 
 pub(crate) use ext_authz::{AuthorizationService, HeaderNames};
-pub(crate) use local_rate_limit::{ConnectionRate, RateLimits};
+pub(crate) use local_rate_limit::{ClientLimits, ConnectionRate, RateLimits};
 pub(crate) use rbac::{ClientAddresses, RBAC, Rules, Verdict};
+pub(crate) use route_check::RouteCheck;
 pub(crate) use settings::{Filter, FilterSettings};
 pub(crate) use shared_limit::SharedLimit;

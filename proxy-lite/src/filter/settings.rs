@@ -14,7 +14,7 @@ use weft_proto::envoy::filter::http::rbac::Rbac;
 
 use super::ext_authz::AuthorizationService;
 use super::jwt::{ReservedHeaders, Tokens};
-use super::local_rate_limit::RateLimits;
+use super::local_rate_limit::{ClientLimits, RateLimits};
 use super::shared_limit::SharedLimit;
 use crate::decode::{Fault, unpack};
 
@@ -30,6 +30,7 @@ pub(crate) struct FilterSettings {
 #[derive(Debug)]
 pub(crate) enum Filter {
     RateLimits(RateLimits),
+    ClientLimits(ClientLimits),
     Tokens(Tokens),
     /// The requirements that the routes of a gateway name, and the headers that all its routes remove.
     TokenRequirements(BTreeMap<String, Tokens>, ReservedHeaders),
@@ -58,6 +59,8 @@ impl FilterSettings {
             } else {
                 Filter::Tokens(Tokens::read(&wire, &mut faults)?)
             }
+        } else if wire.name == weft_proto::CLIENT_LIMITS {
+            Filter::ClientLimits(ClientLimits::read(&unpack(config)?)?)
         } else if config.type_url == LocalRateLimit::type_url() {
             RateLimits::read(&unpack(config)?)?.map_or(Filter::Idle, Filter::RateLimits)
         } else if config.type_url == ExtAuthz::type_url() {

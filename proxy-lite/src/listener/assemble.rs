@@ -222,6 +222,11 @@ impl Http {
         self.filter(|filter| if let Filter::RateLimits(limits) = filter { Some(limits) } else { None })
     }
 
+    /// The limits for each client that the routes of a gateway name.
+    pub(crate) fn client_limits(&self) -> Option<&crate::filter::ClientLimits> {
+        self.filter(|filter| if let Filter::ClientLimits(limits) = filter { Some(limits) } else { None })
+    }
+
     /// The limit that all instances of the service share, if there is one.
     pub(crate) fn shared_limit(&self) -> Option<&Arc<SharedLimit>> {
         self.filter(|filter| if let Filter::SharedLimit(limit) = filter { Some(limit) } else { None })

@@ -145,6 +145,16 @@ impl Caller {
         if http.has_rejected_filter() {
             return incoming.reply(Failure::RejectedFilter.reply());
         }
+        if let Some(key) = route.and_then(|route| route.client_limit.as_deref())
+            && let Some(limits) = http.client_limits()
+        {
+            let is_within = limits.admit(key, forwarded_for.or(self.source()), clock::since_start());
+            live.stats.limited(!is_within);
+            if !is_within {
+                let headers = limits.reply_headers.clone();
+                return incoming.reply_for(route, LocalReply { headers, ..Failure::LocalRateLimit.reply() });
+            }
+        }
         if let Some(limits) = http.rate_limits()
             && !self.is_within(limits, live, &sent)
         {
@@ -197,6 +207,7 @@ impl Caller {
             remote,
             local: local.or(Some(&live.address)),
             peer: self.peer.as_deref(),
+            client: self.tls.as_ref().and_then(|tls| tls.client.as_deref()),
             own: live.secured.as_ref().map(|(_, identity)| &identity.own),
             server_name: self.tls.as_ref().and_then(|tls| tls.server_name.as_deref()),
             tls_version: self.tls.as_ref().map(|tls| if tls.is_tls_13 { "TLSv1.3" } else { "TLSv1.2" }),
@@ -276,8 +287,13 @@ mod tests {
 
         for (is_tls_13, version) in [(true, "TLSv1.3"), (false, "TLSv1.2")] {
             let mut caller = Rc::into_inner(Caller::new(&conn, None)).unwrap();
-            caller.tls =
-                Some(TlsSession { server_name: Some("api".to_owned()), protocol: None, suite: None, is_tls_13 });
+            caller.tls = Some(TlsSession {
+                server_name: Some("api".to_owned()),
+                protocol: None,
+                suite: None,
+                is_tls_13,
+                client: None,
+            });
 
             let entry = caller.entry(live, SystemTime::UNIX_EPOCH);
             assert_eq!((entry.server_name, entry.tls_version), (Some("api"), Some(version)));

@@ -19,6 +19,7 @@ use super::failure::Failure;
 use super::forward::Forwarding;
 use super::local_request::LocalRequest;
 use super::reply::LocalReply;
+use super::route_check;
 use super::wait::unless_gone;
 use crate::address::NetAddr;
 use crate::filter::{AuthorizationService, HeaderNames, SharedLimit};
@@ -45,7 +46,8 @@ impl Forwarding<'_> {
             && !state.checks.is_empty()
         {
             let check = state.checks.remove(0);
-            let allowed = unless_gone(self.client, Box::pin(check.ask(&self.request.head, self.pools))).await??;
+            let allowed = unless_gone(self.client, Box::pin(check.ask(&state.original_head, self.pools))).await??;
+            allowed.apply(&mut state.original_head);
             allowed.apply(&mut self.request.head);
             state.authorized.extend(allowed.of_response);
             self.request.record.update_request(&self.request.head);
@@ -89,7 +91,8 @@ pub(crate) struct Check {
 fn peer(address: Option<&NetAddr>, principal: &str) -> Peer {
     let address = if let Some(NetAddr::Ip(ip)) = address {
         let port_specifier = Some(PortSpecifier::PortValue(ip.port().into()));
-        let socket = SocketAddress { address: ip.ip().to_string(), port_specifier, ..SocketAddress::default() };
+        let socket =
+            SocketAddress { address: ip.ip().to_canonical().to_string(), port_specifier, ..SocketAddress::default() };
         Some(Address { address: Some(address::Address::SocketAddress(socket)) })
     } else {
         None
@@ -99,15 +102,15 @@ fn peer(address: Option<&NetAddr>, principal: &str) -> Peer {
 
 /// The header changes of an allowed request.
 #[derive(Default)]
-struct Allowed {
-    set: Vec<(String, Vec<u8>)>,
+pub(super) struct Allowed {
+    pub(super) set: Vec<(String, Vec<u8>)>,
     /// Further values of headers that the request has.
-    added: Vec<(String, Vec<u8>)>,
+    pub(super) added: Vec<(String, Vec<u8>)>,
     /// Further lines, also of headers that the request does not have.
-    appended: Vec<(String, Vec<u8>)>,
-    removed: Vec<String>,
+    pub(super) appended: Vec<(String, Vec<u8>)>,
+    pub(super) removed: Vec<String>,
     /// The headers that are added to the response.
-    of_response: Vec<(String, Vec<u8>)>,
+    pub(super) of_response: Vec<(String, Vec<u8>)>,
 }
 
 impl Allowed {
@@ -159,19 +162,28 @@ impl Check {
     async fn ask(&self, head: &[u8], pools: &Rc<Pools>) -> Result<Allowed, Failure> {
         let request = if self.service.is_grpc {
             self.grpc_request(Some(self.attributes(head)))
+        } else if let Some(check) = &self.service.of_route {
+            (route_check::request(check, head, self.caller_address()), Vec::new())
         } else {
             (self.http_request(head), Vec::new())
         };
         let response = self.send(request, pools).await;
 
-        let decision = response.and_then(|(done, body)| {
-            if self.service.is_grpc { grpc_decision(&done, &body) } else { self.http_decision(&done, &body) }
+        let decision = response.and_then(|(done, body)| match &self.service.of_route {
+            Some(check) => route_check::decision(check, head, &done, &body),
+            None if self.service.is_grpc => grpc_decision(&done, &body),
+            None => self.http_decision(&done, &body),
         });
         match decision {
             Some(decision) => decision.map_err(|reply| Failure::Unauthorized(Box::new(reply))),
             None if self.service.fails_open => Ok(Allowed::default()),
             None => Err(Failure::AuthorizerFailed(self.service.error_status)),
         }
+    }
+
+    fn caller_address(&self) -> &str {
+        let address = self.caller.address.as_ref().and_then(|address| address.address.as_ref());
+        if let Some(address::Address::SocketAddress(socket)) = address { &socket.address } else { "" }
     }
 
     async fn send(&self, (mut head, input): (Vec<u8>, Vec<u8>), pools: &Rc<Pools>) -> Option<(Done, Vec<u8>)> {
@@ -329,14 +341,14 @@ fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>
 }
 
 /// The headers in the lines of a head.
-fn lines(head: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
+pub(super) fn lines(head: &[u8]) -> impl Iterator<Item = (&str, &[u8])> {
     head.split(|byte| *byte == b'\n').skip(1).filter_map(|line| {
         let colon = line.iter().position(|byte| *byte == b':')?;
         Some((std::str::from_utf8(&line[..colon]).ok()?, line[colon + 1..].trim_ascii()))
     })
 }
 
-fn is_hop_header(name: &str) -> bool {
+pub(super) fn is_hop_header(name: &str) -> bool {
     is_among(name, &HOP_HEADERS)
 }
 

@@ -24,6 +24,7 @@ mod reply;
 mod retry;
 mod route;
 mod route_changes;
+mod route_check;
 mod route_state;
 mod serve;
 mod spans;

@@ -158,10 +158,11 @@ impl Incoming<'_> {
         let body = (request.body.clone(), framing);
 
         // Most routes only forward. State is allocated for those that change, authorize, retry or mirror requests.
-        let checks = self.checks();
+        let checks = self.checks(route);
         let shared_limit = self.http.shared_limit().cloned();
         let needs_state = !route.is_plain || !checks.is_empty() || shared_limit.is_some();
         let state = needs_state.then(|| {
+            let original_head = if checks.is_empty() { Vec::new() } else { head.clone() };
             let changes = RouteChanges::new(route, cluster);
             changes.change_request(&mut head, forward, cluster, &self.entry());
             self.record.update_request(&head);
@@ -173,6 +174,7 @@ impl Incoming<'_> {
                 delay: self.delay,
                 body_limit: route.body_limit,
                 checks,
+                original_head,
                 shared_limit,
                 authorized: Vec::new(),
                 cookies: hash.cookies,
@@ -270,21 +272,22 @@ impl Incoming<'_> {
         }
     }
 
-    /// The questions to the authorization services.
-    fn checks(&self) -> Vec<Check> {
+    /// The questions to the authorization services: that of the route, and then those of the listener.
+    fn checks(&self, route: &Route) -> Vec<Check> {
         let check = |authorizer| {
             let named = self.record.remote.as_deref().cloned();
             let ends = self.caller.addresses.clone().map(|(remote, local)| (named.unwrap_or(remote), local));
             let protocol = protocol(self.request.is_on_stream());
             Check::new(authorizer, self.record.listener(), ends.as_ref(), self.caller.peer.as_deref(), protocol)
         };
-        self.http.authorizers().map(check).collect()
+        let of_route = route.authorizer.as_ref().map(|(service, cluster)| (service, self.http.target(*cluster)));
+        of_route.into_iter().chain(self.http.authorizers()).map(check).collect()
     }
 
     /// Sends the reply of a route, once the authorization services have allowed the request. As in Envoy, a shared limit
     /// counts only the requests of routes that forward.
     fn respond(self, route: &Arc<Route>, reply: LocalReply) -> Next {
-        let checks = self.checks();
+        let checks = self.checks(route);
         let sent = self.sent;
         let shared_limit = match route.action {
             Action::Forward(_) => self.http.shared_limit().cloned(),

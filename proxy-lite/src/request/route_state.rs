@@ -38,6 +38,8 @@ pub(super) struct RouteState {
     pub(super) body_limit: Option<u64>,
     /// The questions whether the request is allowed, in the order in which they are asked.
     pub(super) checks: Vec<Check>,
+    /// The head that these questions are about: as in Envoy, that before the route's rewrites.
+    pub(super) original_head: Vec<u8>,
     /// The limit of all instances together that the request has to be within.
     pub(super) shared_limit: Option<Arc<SharedLimit>>,
     /// The headers that an authorization service adds to the response.

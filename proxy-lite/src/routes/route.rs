@@ -1,11 +1,14 @@
 //! A route: the requests that it matches, and what happens to them.
 
+use std::sync::Arc;
+
 use weft_proto::envoy::filter::http::body_size_limit::BodySizeLimit;
 use weft_proto::envoy::filter::http::jwt_authn::PerRouteConfig;
 use weft_proto::envoy::filter::http::jwt_authn::per_route_config::RequirementSpecifier;
 use weft_proto::envoy::route::route::Action as WireAction;
 use weft_proto::envoy::route::{Route as Wire, RouteConfiguration, VirtualHost};
-use weft_proto::{Any, BODY_LIMIT};
+use weft_proto::google::protobuf::StringValue;
+use weft_proto::{Any, BODY_LIMIT, CLIENT_LIMITS, ROUTE_AUTHORIZER};
 
 use super::criteria::{Criteria, prefix_length};
 use super::fault::InjectedFaults;
@@ -14,7 +17,7 @@ use super::header_changes::{HeaderChanges, Levels};
 use super::redirect::{DirectResponse, Redirect};
 use crate::decode::refuse::only;
 use crate::decode::{Fault, unpack};
-use crate::filter::{ClientAddresses, RBAC, Rules, Verdict};
+use crate::filter::{AuthorizationService, ClientAddresses, RBAC, Rules, Verdict};
 use crate::matcher::RequestAttributes;
 
 /// The name of Envoy's fault filter.
@@ -43,6 +46,10 @@ pub(crate) struct Route {
     rules: Option<Box<(Rules, Verdict)>>,
     /// The maximum size of a request body in bytes.
     pub(crate) body_limit: Option<u64>,
+    /// The authorization service of a gateway's route, with the index of its cluster.
+    pub(crate) authorizer: Option<(Arc<AuthorizationService>, usize)>,
+    /// The key of the listener's rate limit for each client.
+    pub(crate) client_limit: Option<Box<str>>,
     pub(crate) translates_grpc_web: bool,
     /// The route only names a cluster and timeouts, as most routes do.
     pub(crate) is_plain: bool,
@@ -95,7 +102,7 @@ impl Shared {
     }
 
     /// Adds the header changes of a route to those of its virtual host and its table.
-    fn with(&self, route: Option<std::sync::Arc<HeaderChanges>>, others: &Levels) -> Levels {
+    fn with(&self, route: Option<Arc<HeaderChanges>>, others: &Levels) -> Levels {
         let mut levels = others.clone();
         if let Some(route) = route {
             levels.insert(if self.route_wins { levels.len() } else { 0 }, route);
@@ -134,7 +141,8 @@ impl Route {
         let response_changes = HeaderChanges::read(&wire.response_headers_to_add, &wire.response_headers_to_remove)?;
 
         let filters = &wire.typed_per_filter_config;
-        if let Some(filter) = filters.keys().find(|filter| ![BODY_LIMIT, FAULT, JWT, RBAC].contains(&filter.as_str())) {
+        let known = [BODY_LIMIT, CLIENT_LIMITS, FAULT, JWT, RBAC, ROUTE_AUTHORIZER];
+        if let Some(filter) = filters.keys().find(|filter| !known.contains(&filter.as_str())) {
             return Err(format!("typed_per_filter_config of {filter} is not supported for a route"));
         }
 
@@ -148,6 +156,12 @@ impl Route {
             jwt_requirement: filters.get(JWT).map(jwt_requirement).transpose()?,
             rules: filters.get(RBAC).map(rules).transpose()?.map(Box::new),
             body_limit: filters.get(BODY_LIMIT).map(body_limit).transpose()?,
+            authorizer: filters.get(ROUTE_AUTHORIZER).map(|config| authorizer(config, names)).transpose()?,
+            client_limit: filters
+                .get(CLIENT_LIMITS)
+                .map(unpack::<StringValue>)
+                .transpose()?
+                .map(|key| key.value.into()),
             translates_grpc_web: wire
                 .metadata
                 .as_ref()
@@ -176,6 +190,12 @@ impl Route {
             Some((rules, verdict)) => rules.allows_request(verdict, request),
         }
     }
+}
+
+fn authorizer(config: &Any, names: &mut ClusterNames) -> Result<(Arc<AuthorizationService>, usize), Fault> {
+    let service = AuthorizationService::of_route(&unpack(config)?)?;
+    let cluster = names.index(&service.cluster);
+    Ok((Arc::new(service), cluster))
 }
 
 fn body_limit(config: &Any) -> Result<u64, Fault> {

@@ -30,6 +30,8 @@ pub(crate) struct TlsSession {
     pub(crate) suite: Option<CipherSuite>,
     /// `false`: the connection has TLS 1.2.
     pub(crate) is_tls_13: bool,
+    /// The certificate of a client outside the mesh.
+    pub(crate) client: Option<Arc<super::ClientCertificate>>,
 }
 
 /// A connection after its handshake, with the certificates of the peer.
@@ -197,6 +199,7 @@ async fn shake_hands(mut endpoint: impl Endpoint, opening: Opening) -> io::Resul
     let state = endpoint.state();
     let certificates = state.peer_certificates().unwrap_or_default().to_vec();
     let session = TlsSession {
+        client: None,
         server_name,
         protocol: state.alpn_protocol().map(<[u8]>::to_vec),
         suite: state.negotiated_cipher_suite().map(|suite| suite.suite()),

@@ -38,7 +38,7 @@ pub(crate) use alpn::{HTTP_1, HTTP_2, TUNNELS};
 pub(crate) use certs_json::certs_json;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) use external::fuzz;
-pub(crate) use external::{ExternalClient, ExternalServer, ExternalTls, TlsInputs, Trust};
+pub(crate) use external::{ClientCertificate, ExternalClient, ExternalServer, ExternalTls, TlsInputs, Trust};
 pub(crate) use fitness::Fitness;
 pub(crate) use handshake::TlsSession;
 pub(crate) use handshake_error::HandshakeError;

@@ -223,6 +223,9 @@ pub const MACHINE_SOURCES: u32 = VERSION_0_5;
 /// The feature level from which new services can be observing: open to all callers, which are recorded.
 pub const OBSERVING: u32 = VERSION_0_5;
 
+/// The feature level from which a gateway's rule can have an authorization service and a rate limit for each client.
+pub(crate) const ROUTE_POLICIES: u32 = VERSION_0_5;
+
 /// All features, by level. A new kind of command, table of the state or stored field needs a new row.
 pub const FEATURES: &[Feature] = &[
     // `Command::Level`, which raises the feature level, is itself a feature. The leader proposes it when all servers
@@ -507,6 +510,11 @@ pub const FEATURES: &[Feature] = &[
         },
     },
     Feature { level: OBSERVING, name: "Observing in service-intentions", is_written_by: uses_observing },
+    Feature {
+        level: ROUTE_POLICIES,
+        name: "ExtAuthz and RateLimit in http-route, and InsecureSkipVerify in api-gateway",
+        is_written_by: uses_route_policies,
+    },
 ];
 
 /// Whether a command names a grant, or writes an ACL rule or an invariant about grants.
@@ -543,6 +551,14 @@ fn uses_interchangeable(command: &Command) -> bool {
 fn uses_observing(command: &Command) -> bool {
     fn has_field(entry: &ConfigEntry) -> bool {
         entry.document::<ServiceIntentions>().is_some_and(|intentions| intentions.observing)
+    }
+    writes_entry(command, has_field)
+        || copies(command, |row| matches!(row, Row::Entry(entry) if has_field(&entry.value)))
+}
+
+fn uses_route_policies(command: &Command) -> bool {
+    fn has_field(entry: &ConfigEntry) -> bool {
+        matches!(entry.kind(), Kind::HttpRoute | Kind::ApiGateway) && entry.level() >= ROUTE_POLICIES
     }
     writes_entry(command, has_field)
         || copies(command, |row| matches!(row, Row::Entry(entry) if has_field(&entry.value)))

@@ -76,6 +76,7 @@ fn references(entry: &ConfigEntry) -> Vec<&String> {
         names.extend(route.parents.iter().map(|parent| &parent.name));
         for rule in &route.rules {
             names.extend(rule.services.iter().map(|service| &service.name));
+            names.extend(rule.ext_authz.iter().map(|authorization| &authorization.service));
             requirements.extend(&rule.filters.jwt);
             requirements.extend(rule.services.iter().flat_map(|service| &service.filters.jwt));
         }

@@ -12,6 +12,7 @@ mod ingress;
 mod openssl;
 mod pki;
 mod renewals;
+mod route_policies;
 mod terminating;
 mod tls;
 

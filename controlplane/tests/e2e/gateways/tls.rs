@@ -133,6 +133,9 @@ async fn a_gateway_verifies_backends_with_tls(proxy: ProxyKind, sidecars: ProxyK
     entry["TLSBackends"][2]["CACertificates"] = json!(authority.pem.replace('\n', "\r\n  "));
     agent.write_config(&entry).await;
     client.expect("/other-ca", "", "web GET").await;
+    entry["TLSBackends"][3] = json!({ "Name": "other-name", "Services": [{ "Name": "secure" }], "SNI": "app.a.test", "InsecureSkipVerify": true });
+    agent.write_config(&entry).await;
+    client.expect("/other-name", "", "web GET").await;
     entry["TLSBackends"][2]["CACertificates"] = json!(other.pem.replace("MII", "AAA"));
     let refused = agent.send("PUT", "/v1/config", entry.to_string()).await.text();
     assert!(refused.contains("TLSBackends[2].CACertificates"), "{refused}");

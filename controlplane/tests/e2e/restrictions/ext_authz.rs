@@ -14,7 +14,7 @@ use super::*;
 use crate::authorization::verdict;
 
 /// Allows requests with the header `x-key`, and the connections of the row `open`. A refusal describes the check.
-pub(super) fn decide(head: Parts, body: Bytes) -> Response<Body> {
+pub(crate) fn decide(head: Parts, body: Bytes) -> Response<Body> {
     let row = head.headers.get("x-row").map_or("", |row| row.to_str().unwrap());
     if head.headers.get("content-type").is_some_and(|kind| kind == "application/grpc") {
         let check = CheckRequest::decode(&body[5..]).unwrap().attributes.unwrap();

@@ -8,6 +8,7 @@ mod limits;
 mod providers;
 mod unenforceable;
 
+pub(crate) use ext_authz::decide;
 use std::net::TcpListener;
 
 use futures::future::select_all;

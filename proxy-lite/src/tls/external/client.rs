@@ -15,7 +15,7 @@ use weft_base::tls_signatures::ALGORITHMS;
 use x509_parser::prelude::{FromDer as _, GeneralName, X509Certificate};
 
 use super::path::{Authorities, Role};
-use super::{ExternalTls, SubjectName, TlsInputs, verify_tls12_signature, verify_tls13_signature, wildcard};
+use super::{ExternalTls, SubjectName, TlsInputs, Trust, verify_tls12_signature, verify_tls13_signature, wildcard};
 use crate::tls::{HandshakeError, TlsStream, handshake, provider};
 
 pub(crate) struct ExternalClient {
@@ -29,7 +29,8 @@ pub(crate) struct ExternalClient {
 #[derive(Debug)]
 struct Verifier {
     settings: Arc<ExternalTls>,
-    authorities: Authorities,
+    /// `None`: any certificate is accepted.
+    authorities: Option<Authorities>,
 }
 
 impl ExternalClient {
@@ -51,12 +52,16 @@ impl ExternalClient {
 }
 
 fn config(TlsInputs { settings, leaves, roots }: &TlsInputs) -> anyhow::Result<ClientConfig> {
-    let roots = roots.clone().context("the CA certificates cannot be read")?;
+    let authorities = match settings.trust {
+        Trust::Anybody => None,
+        Trust::Inline(_) | Trust::Secret(_) => {
+            Some(Authorities::new(roots.clone().context("the CA certificates cannot be read")?))
+        }
+    };
     anyhow::ensure!(leaves.len() == settings.certificates.len(), "the client certificate cannot be read");
 
     let provider = Arc::new(provider(&settings.suites));
     let versions: Vec<_> = provider.cipher_suites.iter().map(|suite| suite.version()).collect();
-    let authorities = Authorities::new(roots);
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)?
         .dangerous()
@@ -83,8 +88,10 @@ impl ServerCertVerifier for Verifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
+
         let (_, parsed) = X509Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?;
-        self.authorities.verify(end_entity, intermediates, Role::Server, now)?;
+        authorities.verify(end_entity, intermediates, Role::Server, now)?;
         let wanted = &self.settings.names;
         let presented = parsed.subject_alternative_name().ok().flatten();
         let mut presented = presented.iter().flat_map(|names| &names.value.general_names);

@@ -1,6 +1,7 @@
 //! TLS between a gateway and programs outside the mesh, whose certificates have host names instead of SPIFFE ids.
 
 mod client;
+mod client_certificate;
 mod client_verifier;
 #[cfg(any(test, feature = "fuzz"))]
 pub(crate) mod fuzz;
@@ -19,6 +20,7 @@ use rustls::{CertificateError, CipherSuite, DigitallySignedStruct, Error};
 use weft_base::tls_signatures::ALGORITHMS;
 use weft_proto::Message as _;
 use weft_proto::envoy::core::config_source::ConfigSourceSpecifier;
+use weft_proto::envoy::extension::tls::certificate_validation_context::TrustChainVerification;
 use weft_proto::envoy::extension::tls::common_tls_context::ValidationContextType;
 use weft_proto::envoy::extension::tls::subject_alt_name_matcher::SanType;
 use weft_proto::envoy::extension::tls::{CommonTlsContext, SdsSecretConfig, SubjectAltNameMatcher};
@@ -26,6 +28,7 @@ use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 pub(crate) use client::ExternalClient;
+pub(crate) use client_certificate::ClientCertificate;
 pub(crate) use server::ExternalServer;
 
 use super::transport::suites;
@@ -51,7 +54,7 @@ pub(crate) struct ExternalTls {
 /// The CAs that verify the peer.
 #[derive(Debug)]
 pub(crate) enum Trust {
-    /// The clients of a listener need no certificate.
+    /// The clients of a listener need no certificate, and the server of a cluster may have any.
     Anybody,
     Inline(Arc<Roots>),
     /// The name of a secret.
@@ -93,11 +96,10 @@ impl ExternalTls {
     }
 
     pub(super) fn of_cluster(common: CommonTlsContext, server_name: Option<String>) -> Result<Self, Fault> {
-        let read = Self::read(common, server_name)?;
-        if matches!(read.trust, Trust::Anybody) {
+        if common.validation_context_type.is_none() {
             return Err("the TLS context needs a validation_context".to_owned());
         }
-        Ok(read)
+        Self::read(common, server_name)
     }
 
     /// Reads the TLS settings for peers outside the mesh. Without a validation context, any peer is trusted.
@@ -107,6 +109,12 @@ impl ExternalTls {
 
         let (trust, names) = match common.validation_context_type {
             None => (Trust::Anybody, Vec::new()),
+            Some(ValidationContextType::ValidationContext(context))
+                if context.trust_chain_verification() == TrustChainVerification::AcceptUntrusted =>
+            {
+                only!(context, reads[trust_chain_verification]);
+                (Trust::Anybody, Vec::new())
+            }
             Some(ValidationContextType::ValidationContext(mut context)) => {
                 only!(context, reads [trusted_ca, match_typed_subject_alt_names]);
                 let names = std::mem::take(&mut context.match_typed_subject_alt_names);

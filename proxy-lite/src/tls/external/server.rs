@@ -13,6 +13,7 @@ use rustls::sign::CertifiedKey;
 use tokio::net::TcpStream;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
+use super::ClientCertificate;
 use super::client_verifier::ClientVerifier;
 use super::path::Authorities;
 use super::{TlsInputs, Trust, wildcard};
@@ -92,6 +93,7 @@ impl ExternalServer {
             Arc::make_mut(&mut config).alpn_protocols.clear();
         }
         let (mut stream, chain) = opening.accept(config).await?;
+        stream.session.client = chain.first().and_then(ClientCertificate::read).map(Arc::new);
         stream.external_chain = chain;
         Ok(stream.of_external_peer())
     }

@@ -13,7 +13,7 @@ use super::source_ranges::validate_listener;
 use super::{Entry, SourceRanges, TlsBackend};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::{DATACENTERS, GATEWAY_FIELDS, TRAFFIC_FIELDS};
+use crate::feature::{DATACENTERS, GATEWAY_FIELDS, ROUTE_POLICIES, TRAFFIC_FIELDS};
 use crate::intention::JwtRequirement;
 
 /// The `api-gateway` config entry. Its name is the service name of the gateway.
@@ -133,6 +133,9 @@ impl Entry for ApiGateway {
     }
 
     fn level(&self) -> u32 {
+        if self.tls_backends.iter().any(|backend| backend.insecure_skip_verify) {
+            return ROUTE_POLICIES;
+        }
         if self.listeners.iter().any(|listener| listener.source_ranges.is_some() || listener.grpc_web) {
             return TRAFFIC_FIELDS;
         }

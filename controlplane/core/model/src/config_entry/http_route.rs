@@ -7,10 +7,10 @@ use serde::{Deserialize, Serialize};
 use super::api_gateway::ResourceReference;
 use super::shared::{is_default, not_one_of, validate_name, validate_regex, validate_retry_on};
 use super::tcp_route::validate_parents;
-use super::{Entry, HeaderModifiers, RouteFault, SourceRanges, SourceRule};
+use super::{ClientRateLimit, Entry, HeaderModifiers, RouteAuthorization, RouteFault, SourceRanges, SourceRule};
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::TRAFFIC_FIELDS;
+use crate::feature::{ROUTE_POLICIES, TRAFFIC_FIELDS};
 use crate::intention::JwtRequirement;
 use crate::time::Timeout;
 
@@ -40,6 +40,10 @@ pub struct HttpRouteRule {
     pub response_filters: HttpRouteResponseFilters,
     pub matches: Vec<HttpRouteMatch>,
     pub services: Vec<HttpRouteService>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ext_authz: Option<RouteAuthorization>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rate_limit: Option<ClientRateLimit>,
 }
 
 /// How an `http-route` changes, authenticates and retries requests, and their timeouts.
@@ -209,6 +213,12 @@ impl HttpRouteRule {
         SourceRule::of(self.all_filters().flat_map(|filters| &filters.source_ranges))
     }
 
+    /// Whether an authorization service or a rate limit decides about the rule's requests.
+    #[must_use]
+    pub const fn has_policy(&self) -> bool {
+        self.ext_authz.is_some() || self.rate_limit.is_some()
+    }
+
     /// The lowest limit on the size of request bodies that the rule or one of its services sets.
     #[must_use]
     pub fn body_limit(&self) -> Option<u64> {
@@ -255,6 +265,10 @@ impl Entry for HttpRoute {
     }
 
     fn level(&self) -> u32 {
+        if self.rules.iter().any(HttpRouteRule::has_policy) {
+            return ROUTE_POLICIES;
+        }
+
         let is_new = |filters: &HttpRouteFilters| {
             filters.source_ranges.is_some() || filters.fault.is_some() || filters.max_request_body_bytes > 0
         };
@@ -270,6 +284,12 @@ impl Entry for HttpRoute {
         for (position, rule) in self.rules.iter().enumerate() {
             let place = format!("Rule[{position}]");
             rule.filters.validate(&place, faults);
+            if let Some(authorization) = &rule.ext_authz {
+                authorization.validate(&format!("{place}.ExtAuthz"), faults);
+            }
+            if let Some(limit) = &rule.rate_limit {
+                limit.validate(&format!("{place}.RateLimit"), faults);
+            }
             for (at, found) in rule.matches.iter().enumerate() {
                 found.validate(&format!("{place}, Match[{at}]"), faults);
             }

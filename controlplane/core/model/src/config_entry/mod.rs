@@ -28,6 +28,7 @@ mod property_override;
 mod protocol;
 mod proxy_defaults;
 mod rate_limits;
+mod route_policy;
 mod service_defaults;
 mod service_intentions;
 mod service_resolver;
@@ -95,6 +96,7 @@ pub use proxy_defaults::{AccessLogs, PROXY_DEFAULTS_NAME, ProxyDefaults};
 pub use rate_limits::{
     CallerRateLimit, HeaderRateLimit, InstanceRateLimit, RateLimits, RouteRateLimit, SharedRateLimit,
 };
+pub use route_policy::{ClientRateLimit, RouteAuthorization};
 pub use service_defaults::{Destination, ServiceDefaults};
 pub use service_intentions::{ServiceIntentions, Source};
 pub use service_resolver::{

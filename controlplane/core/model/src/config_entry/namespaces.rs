@@ -69,7 +69,11 @@ const fn references(kind: Kind) -> &'static [Reference] {
             Reference("TLSBackends", "Name", Plain),
             Reference("TLSBackends.Services", "Name", Plain),
         ],
-        Kind::HttpRoute => &[Reference("Parents", "Name", Service), Reference("Rules.Services", "Name", Service)],
+        Kind::HttpRoute => &[
+            Reference("Parents", "Name", Service),
+            Reference("Rules.Services", "Name", Service),
+            Reference("Rules.ExtAuthz", "Service", Plain),
+        ],
         Kind::TcpRoute => &[Reference("Parents", "Name", Service), Reference("Services", "Name", Service)],
 
         Kind::Invariant => &[

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::inline_certificate::validate_authorities;
-use super::shared::is_host_pattern;
+use super::shared::{is_default, is_host_pattern};
 use super::tcp_route::{TcpRouteService, validate_services};
 use crate::faults::Faults;
 
@@ -27,6 +27,9 @@ pub struct TlsBackend {
     /// The host names and URIs of which the application's certificate needs one; empty: the SNI.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub subject_alt_names: Vec<String>,
+    /// Accepts any certificate of the application. The mesh still verifies the sidecar of a service that has one.
+    #[serde(skip_serializing_if = "is_default")]
+    pub insecure_skip_verify: bool,
 }
 
 impl TlsBackend {
@@ -41,7 +44,14 @@ impl TlsBackend {
         if !is_host_pattern(&self.sni) || self.sni.starts_with('*') {
             faults.add(format!("{place}.SNI"), format!("must be a host name, not {:?}", self.sni));
         }
-        validate_authorities(&format!("{place}.CACertificates"), &self.ca_certificates, faults);
+        if !self.insecure_skip_verify {
+            validate_authorities(&format!("{place}.CACertificates"), &self.ca_certificates, faults);
+        } else if !self.ca_certificates.is_empty() || !self.subject_alt_names.is_empty() {
+            faults.add(
+                format!("{place}.InsecureSkipVerify"),
+                "cannot be combined with CACertificates or SubjectAltNames",
+            );
+        }
         let is_valid = |name: &String| is_host_pattern(name) || (name.contains(':') && name.len() <= 2048);
         if self.subject_alt_names.len() > NAMES_MAX || !self.subject_alt_names.iter().all(is_valid) {
             faults.add(format!("{place}.SubjectAltNames"), format!("must be at most {NAMES_MAX} host names or URIs"));

@@ -136,6 +136,7 @@ impl End {
         if self.has_address_lists() {
             parts.push("an allowed client address".to_owned());
         }
+        parts.extend(self.authorizer().map(|service| format!("the approval of {service}")));
 
         parts.join(", ")
     }
@@ -152,6 +153,12 @@ impl End {
     pub fn has_address_lists(&self) -> bool {
         let rule = self.table.listener.as_ref().and_then(|listener| listener.rules.get(self.position));
         rule.is_some_and(|rule| rule.has_address_lists)
+    }
+
+    /// The service that a gateway asks about each request of the route.
+    #[must_use]
+    pub fn authorizer(&self) -> Option<&ServiceName> {
+        self.table.listener.as_ref()?.rules.get(self.position)?.authorizer.as_ref()
     }
 
     /// The JWTs without which a gateway refuses the requests of the route.

@@ -106,6 +106,7 @@ fn of_tls_backend(router: &Router<'_>, backend: &TlsBackend, tables: &[Table]) -
                 rule.services.extend(origin.services.iter().cloned());
                 rule.tokens.extend(origin.tokens.iter().cloned());
                 rule.has_address_lists |= origin.has_address_lists;
+                rule.authorizer = rule.authorizer.or_else(|| origin.authorizer.clone());
             }
             let rules = vec![rule; table.routing.routes.len()];
             table.listener = table.listener.map(|base| Listener { host: listener.host.clone(), rules, ..base });
@@ -207,6 +208,7 @@ fn of_http_listeners(router: &Router<'_>, gateway_name: &str, listeners: &[Bound
                     services,
                     tokens: TokenRequirement::of_rule(listener, rule),
                     has_address_lists: !rule.sources().is_open(),
+                    authorizer: rule.ext_authz.as_ref().map(|settings| settings.service.as_str().into()),
                 };
                 for matcher in rule.effective_matches() {
                     let mut routing = of_match(router, route, position, rule, matcher);

@@ -46,6 +46,8 @@ pub struct GatewayRule {
     pub tokens: Vec<TokenRequirement>,
     /// Whether the rule or its listener refuses some clients by their address.
     pub has_address_lists: bool,
+    /// The service that decides about each request of the rule.
+    pub authorizer: Option<ServiceName>,
     pub translates_grpc_web: bool,
 }
 

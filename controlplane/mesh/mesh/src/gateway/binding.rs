@@ -87,10 +87,10 @@ pub(super) fn accepted(mesh: &Mesh, view: &StateView<'_>, gateway: &ApiGateway, 
 }
 
 /// Whether a route is bound even if it is not accepted. Otherwise an open route would get the requests for which
-/// this one requires a JWT or an address.
+/// this one requires a JWT, an address or an approval.
 pub(crate) fn stays_bound(route: &ConfigEntry) -> bool {
     let mut rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
-    rules.any(|rule| rule.all_filters().any(|filters| filters.source_ranges.is_some()))
+    rules.any(|rule| rule.has_policy() || rule.all_filters().any(|filters| filters.source_ranges.is_some()))
         || required_tokens(route).any(|required| !required.providers.is_empty())
 }
 
@@ -202,6 +202,13 @@ pub(super) fn check_certificate(mesh: &Mesh, view: &StateView<'_>, named: &Resou
 pub(super) fn parents(route: &ConfigEntry) -> &[ResourceReference] {
     let of_http = route.document::<HttpRoute>().map(|route| route.parents.as_slice());
     of_http.or_else(|| route.document::<TcpRoute>().map(|route| route.parents.as_slice())).unwrap_or_default()
+}
+
+/// The authorization services of an `http-route`.
+#[must_use]
+pub fn route_authorizers(route: &ConfigEntry) -> BTreeSet<ServiceName> {
+    let rules = route.document::<HttpRoute>().into_iter().flat_map(|route| &route.rules);
+    rules.flat_map(|rule| &rule.ext_authz).map(|authorization| ServiceName::from(&authorization.service)).collect()
 }
 
 /// The services of an `http-route` or `tcp-route`, or those behind the `TLSBackends` of an `api-gateway`.

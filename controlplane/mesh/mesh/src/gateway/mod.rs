@@ -10,7 +10,7 @@ mod binding;
 pub mod hosts;
 mod status;
 
-pub use binding::{BoundListener, bind, route_services};
+pub use binding::{BoundListener, bind, route_authorizers, route_services};
 pub(crate) use binding::{accepts_http, attaches, bind_tcp, check_protocol, domains, stays_bound};
 pub use status::notices;
 pub use status::{Condition, conditions};

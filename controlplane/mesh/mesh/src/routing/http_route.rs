@@ -100,9 +100,9 @@ pub(crate) fn routes(
     routes
 }
 
-/// Whether a rule or one of its services requires a JWT or has address lists.
+/// Whether a rule or one of its services requires a JWT, or has address lists or a policy.
 pub(crate) fn is_restricted(rule: &HttpRouteRule) -> bool {
-    rule.all_filters().any(|filters| filters.jwt.is_some() || filters.source_ranges.is_some())
+    rule.has_policy() || rule.all_filters().any(|filters| filters.jwt.is_some() || filters.source_ranges.is_some())
 }
 
 /// The routes of a service for requests that no route of its router matches.

@@ -13,7 +13,7 @@ use crate::{Notice, no_effect};
 
 pub use access_log::{AccessLog, Format, Sink};
 pub use http::{HttpRules, Underscores};
-pub use tls::{TlsRules, TlsVersion};
+pub use tls::{CIPHERS, TlsRules, TlsVersion};
 pub use weft_names::path::EscapedSlashes;
 
 /// The settings that all proxies of the mesh share.

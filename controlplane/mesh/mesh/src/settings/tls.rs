@@ -29,7 +29,7 @@ impl Default for TlsRules {
 }
 
 /// The supported TLS 1.2 cipher suites, by IANA name (used in config entries) and OpenSSL name.
-const CIPHERS: [(&str, &str); 6] = [
+pub const CIPHERS: [(&str, &str); 6] = [
     ("TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256", "ECDHE-ECDSA-AES128-GCM-SHA256"),
     ("TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384", "ECDHE-ECDSA-AES256-GCM-SHA384"),
     ("TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", "ECDHE-ECDSA-CHACHA20-POLY1305"),

@@ -205,6 +205,9 @@ impl<'a> Explainer<'a> {
         if rule.has_address_lists {
             return Some(Obstacle::possible(from, format!("{from} accepts only some client addresses for this call")));
         }
+        if let Some(service) = &rule.authorizer {
+            return Some(Obstacle::possible(from, format!("{service} decides too, by ExtAuthz of the route {name}")));
+        }
         (!rule.tokens.is_empty())
             .then(|| Obstacle::possible(from, format!("the route {name} of {from} requires a JWT")))
     }

@@ -52,6 +52,7 @@ fn named(entry: &ConfigEntry) -> Vec<(&'static str, ServiceName)> {
     let exported = entry.document::<ExportedServices>().into_iter().flat_map(|exports| &exports.services);
     let listed = exposed.chain(linked.map(|linked| &linked.name)).chain(exported.map(|service| &service.name));
     names.extend(listed.map(ServiceName::from).chain(gateway::route_services(entry)).map(|name| ("service", name)));
+    names.extend(gateway::route_authorizers(entry).into_iter().map(|name| ("service", name)));
     names
 }
 

@@ -234,6 +234,11 @@ impl<'a> Routed<'a> {
             return Ok(doubt("need a client address that the gateway allows".to_owned()));
         }
         if action == Action::Deny
+            && let Some(service) = end.authorizer()
+        {
+            return Ok(doubt(format!("need the approval of {service} on the route {}", end.route().name)));
+        }
+        if action == Action::Deny
             && let Some(required) = end.tokens().first()
         {
             return Ok(doubt(format!("need a {required} on the route {}", end.route().name)));

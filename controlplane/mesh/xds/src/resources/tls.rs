@@ -14,6 +14,7 @@ use weft_proto::envoy::core::{
     ApiConfigSource, ApiVersion, ConfigSource, DataSource, TransportSocket, api_config_source, config_source,
     data_source, transport_socket,
 };
+use weft_proto::envoy::extension::tls::certificate_validation_context::TrustChainVerification;
 use weft_proto::envoy::extension::tls::common_tls_context::{
     CombinedCertificateValidationContext, ValidationContextType,
 };
@@ -160,10 +161,19 @@ pub(super) fn to_backend(spec: &TlsBackendCluster) -> TransportSocket {
         san_type: if name.contains(':') { SanType::Uri } else { SanType::Dns }.into(),
         ..uri(exact(name))
     };
+    let validation = if spec.roots.is_empty() {
+        ValidationContextType::ValidationContext(CertificateValidationContext {
+            trust_chain_verification: TrustChainVerification::AcceptUntrusted.into(),
+            ..CertificateValidationContext::default()
+        })
+    } else {
+        trusting(&spec.roots, spec.names.iter().map(matcher).collect())
+    };
+
     let common = CommonTlsContext {
         tls_params: Some(parameters(&TlsRules { min: TlsVersion::V1_2, ..TlsRules::default() })),
         alpn_protocols: vec![if spec.cluster.protocol == Protocol::Http { "http/1.1" } else { "h2" }.to_owned()],
-        validation_context_type: Some(trusting(&spec.roots, spec.names.iter().map(matcher).collect())),
+        validation_context_type: Some(validation),
         ..CommonTlsContext::default()
     };
     let sni = spec.server_name.clone();

@@ -9,7 +9,7 @@ use weft_model::config_entry::{
 };
 
 use super::edge::Edge;
-use super::{RouteGroup, SharedHost, TokenRequirement, VirtualHost};
+use super::{RouteGroup, SharedHost, TokenRequirement, VirtualHost, route_policy};
 use crate::Notice;
 use crate::defaults::Defaults;
 use crate::gateway::hosts;
@@ -41,8 +41,12 @@ pub(super) fn plan<'r>(
                 // If the route opts in, the `service-router` of the rule's only service replaces the rule's matches and
                 // filters.
                 let of_router = if route.uses_service_routers() { router_group(edge, listener, rule) } else { None };
-                let group = of_router
+                let mut group = of_router
                     .unwrap_or_else(|| group(edge, listener, &route.name, position, rule, matcher, &mut notices));
+                if let Err(why) = route_policy::apply(edge, &route.name, rule, &mut group) {
+                    notices
+                        .push(Notice::new(format!("http-route {}", route.name), format!("Rules[{position}]: {why}")));
+                }
 
                 // If two listeners of a port have the route, the one that requires a JWT comes first.
                 let rank = (http_route::precedence(matcher, Defaults::of(edge.view)), group.tokens.is_empty());
@@ -124,7 +128,6 @@ fn group(
 
     RouteGroup {
         protocol: if is_grpc { Protocol::Grpc } else { Protocol::Http },
-        routes,
         clusters: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().clusters).collect(),
         failover_targets: upstreams.iter().flat_map(|(_, upstream)| upstream.routes().failover_targets).collect(),
         tokens: TokenRequirement::of_rule(listener, rule),
@@ -132,5 +135,6 @@ fn group(
         body_limit: rule.body_limit(),
         translates_grpc_web: listener.grpc_web && upstreams.iter().all(|(_, upstream)| upstream.speaks_http2()),
         hosts: [hosts::ANY.to_owned()].into(),
+        ..RouteGroup::without_clusters(routes)
     }
 }

@@ -14,8 +14,9 @@ use weft_state::StateView;
 use super::addresses::distinct;
 use super::misdirected::{self, Tables};
 use super::{
-    ClientAddress, EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway, GatewayAddress,
-    GatewayPart, LeafRequest, ProxyHeader, RouteGroup, SecretRef, SharedHost, TlsBackendCluster, VirtualHost,
+    ClientAddress, ClientLimit, EdgeChain, EdgeHttp, EdgeListener, EdgeRoutes, EdgeTls, EdgeTraffic, Gateway,
+    GatewayAddress, GatewayPart, LeafRequest, PolicyFilters, ProxyHeader, RouteGroup, SecretRef, SharedHost,
+    TlsBackendCluster, VirtualHost,
 };
 use crate::address::Bind;
 use crate::defaults::Defaults;
@@ -46,6 +47,8 @@ pub(super) struct Edge<'a> {
     certified: Option<BTreeSet<String>>,
     /// The route tables, which become parts of the plan once all listeners are known.
     tables: Tables,
+    /// The rate limits that these tables name.
+    client_limits: BTreeSet<ClientLimit>,
     trusted_hops: u32,
     client_address: ClientAddress,
     proxy_header: ProxyHeader,
@@ -105,6 +108,7 @@ impl<'a> Edge<'a> {
             upstreams: BTreeMap::new(),
             certified: None,
             tables: Tables::new(),
+            client_limits: BTreeSet::new(),
             trusted_hops,
             client_address,
             proxy_header,
@@ -248,6 +252,9 @@ impl<'a> Edge<'a> {
             self.plan.add_gateway_part(GatewayPart::BodyLimit(*bytes));
         }
 
+        let groups = || hosts.iter().flat_map(|host| &host.groups);
+        self.client_limits.extend(groups().filter_map(|group| group.client_limit.clone()));
+
         let filters = &self.listeners.extensions.outbound;
         let http = EdgeHttp {
             routes: name.clone(),
@@ -259,6 +266,7 @@ impl<'a> Edge<'a> {
             client_address: self.client_address,
             has_grpc_web: false,
             body_limits,
+            policy_filters: PolicyFilters::of(groups()),
             extensions: filters.http.clone(),
             connection_filters: filters.of_connections(Protocol::Http),
             logs: filters.logs.clone(),
@@ -321,6 +329,9 @@ impl<'a> Edge<'a> {
             self.add_listener("ready", bind, &[chain]);
         }
 
+        if !self.client_limits.is_empty() {
+            self.plan.add_gateway_part(GatewayPart::ClientLimits(self.client_limits));
+        }
         for (name, hosts) in self.tables {
             let reserved_headers = self.reserved_headers.clone();
             self.plan.add_gateway_part(GatewayPart::Routes(EdgeRoutes { name, hosts, reserved_headers }));

@@ -61,6 +61,7 @@ struct Rank {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Services {
     names: BTreeSet<ServiceName>,
+    authorizers: BTreeSet<ServiceName>,
     /// Whether the route is bound even if a service cannot be called.
     stays_bound: bool,
 }
@@ -210,9 +211,9 @@ impl Table {
 
     /// Adds the clusters of the bound routes to the plan, and marks the hosts whose services have changed.
     fn add_backends(&mut self, edge: &mut Edge<'_>) {
-        for (Services { names, stays_bound }, calls) in &mut self.calls {
+        for (Services { names, authorizers, stays_bound }, calls) in &mut self.calls {
             let is_bound = *stays_bound || gateway::accepts_http(edge.mesh, edge.view, names);
-            let backends = is_bound.then(|| names.iter().map(|name| Backend::add(edge, name)).collect());
+            let backends = is_bound.then(|| names.union(authorizers).map(|name| Backend::add(edge, name)).collect());
             if calls.backends == backends {
                 continue;
             }
@@ -228,7 +229,11 @@ impl Table {
 
 impl Services {
     fn of(route: &ConfigEntry) -> Self {
-        Self { names: gateway::route_services(route), stays_bound: gateway::stays_bound(route) }
+        Self {
+            names: gateway::route_services(route),
+            authorizers: gateway::route_authorizers(route),
+            stays_bound: gateway::stays_bound(route),
+        }
     }
 }
 

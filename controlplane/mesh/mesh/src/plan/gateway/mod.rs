@@ -15,6 +15,7 @@ mod ingress_names;
 mod mesh;
 mod misdirected;
 mod parts;
+mod route_policy;
 mod terminating;
 mod token_requirement;
 mod upstreams;
@@ -40,6 +41,7 @@ pub use addresses::GatewayAddress;
 pub(crate) use http_routes::{CachedRoutes, HttpRoutes};
 pub use mesh::{Hop, MeshGatewayListener, NextHop, SniChain, ignore_selectors};
 pub use parts::*;
+pub use route_policy::{ClientLimit, HttpCheck, PolicyFilters, RouteAuthorizer};
 pub use token_requirement::TokenRequirement;
 
 /// An instance of a gateway, with the settings that all kinds have.

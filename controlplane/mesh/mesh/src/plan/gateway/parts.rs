@@ -10,6 +10,7 @@ use weft_model::config_entry::{Protocol, SourceRule};
 use weft_model::discovery_chain::Target;
 
 use super::TokenRequirement;
+use super::{ClientLimit, PolicyFilters, RouteAuthorizer};
 use crate::address::Bind;
 use crate::authz::Expr;
 use crate::gateway::hosts;
@@ -31,6 +32,8 @@ pub enum GatewayPart {
     Tokens(EdgeTokens),
     /// The filter that limits request bodies to this number of bytes.
     BodyLimit(u64),
+    /// The rate limits for each client that routes name.
+    ClientLimits(BTreeSet<ClientLimit>),
     /// A certificate that does not come from the mesh's CA.
     Secret(GatewaySecret),
     /// The listener of a terminating gateway.
@@ -50,7 +53,7 @@ pub struct TlsBackendCluster {
     /// Where the connections go.
     pub traffic: EdgeTraffic,
     pub server_name: String,
-    /// The CA certificates in PEM.
+    /// The CA certificates in PEM; empty: any certificate is accepted.
     pub roots: String,
     /// The host names and URIs of which the application's certificate needs one. Never empty.
     pub names: Vec<String>,
@@ -139,6 +142,7 @@ pub struct EdgeHttp {
     pub has_grpc_web: bool,
     /// The limits on request bodies for which the listener needs a filter.
     pub body_limits: BTreeSet<u64>,
+    pub policy_filters: PolicyFilters,
     /// The HTTP filters of the gateway's own service.
     pub extensions: Vec<ExtensionFilterRef>,
     pub connection_filters: Vec<ConnectionFilter>,
@@ -211,6 +215,10 @@ pub struct RouteGroup {
     pub sources: SourceRule,
     /// The maximum size of a request body in bytes.
     pub body_limit: Option<u64>,
+    pub authorizer: Option<RouteAuthorizer>,
+    /// Whether the routes fail in place of an authorization service that the gateway cannot call.
+    pub(super) lacks_authorizer: bool,
+    pub client_limit: Option<ClientLimit>,
     pub translates_grpc_web: bool,
     /// The hosts that the routes are meant for, within the domains of their virtual host: `*`, unless they match hosts
     /// themselves. Empty for the gateway's own answers.
@@ -326,7 +334,7 @@ impl VirtualHost {
     /// The domains with a dot at the end, if a route refuses some clients. Applications take both forms for one host, so the
     /// second must not lead to the routes for all other hosts.
     pub fn absolute_domains(&self) -> impl Iterator<Item = String> {
-        let is_restricted = self.groups.iter().any(|group| !group.tokens.is_empty() || !group.sources.is_open());
+        let is_restricted = self.groups.iter().any(RouteGroup::is_restricted);
         self.domains
             .iter()
             .filter(move |name| is_restricted && !name.ends_with(['*', ']']))
@@ -336,7 +344,8 @@ impl VirtualHost {
     /// The condition that a request has to meet in one of the groups; `None` if all requests pass.
     ///
     /// Where the groups require different JWTs, an ambiguous path could choose one group at the gateway and mean the path of
-    /// another to the application. All groups refuse such a path. So does a group that could bypass the address lists of another.
+    /// another to the application. All groups refuse such a path. So does a group that could bypass the address lists or
+    /// the policy of another.
     #[must_use]
     pub fn condition(&self, group: &RouteGroup) -> Option<Expr> {
         let needs_guard = self.groups.iter().any(|other| other.tokens != group.tokens || group.could_bypass(other));
@@ -356,16 +365,28 @@ impl RouteGroup {
             tokens: Vec::new(),
             sources: SourceRule::default(),
             body_limit: None,
+            authorizer: None,
+            lacks_authorizer: false,
+            client_limit: None,
             translates_grpc_web: false,
             hosts: BTreeSet::new(),
         }
     }
 
-    /// Whether the other group has address lists that this one lacks, for a host that both serve.
+    fn is_restricted(&self) -> bool {
+        let has_policy = self.authorizer.is_some() || self.lacks_authorizer || self.client_limit.is_some();
+        has_policy || !self.tokens.is_empty() || !self.sources.is_open()
+    }
+
+    /// Whether the other group has address lists or a policy that this one lacks, for a host that both serve.
     fn could_bypass(&self, other: &Self) -> bool {
         let is_shared =
             |host: &String| other.hosts.iter().any(|named| hosts::matches(host, named) || hosts::matches(named, host));
-        !other.sources.is_open() && other.sources != self.sources && self.hosts.iter().any(is_shared)
+        let lacks_restriction = (!other.sources.is_open() && other.sources != self.sources)
+            || (other.authorizer.is_some() && other.authorizer != self.authorizer)
+            || (other.lacks_authorizer && !self.lacks_authorizer)
+            || (other.client_limit.is_some() && other.client_limit != self.client_limit);
+        lacks_restriction && self.hosts.iter().any(is_shared)
     }
 
     /// The providers whose JWTs the routes verify.

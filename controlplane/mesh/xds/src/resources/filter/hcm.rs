@@ -123,7 +123,8 @@ pub(super) fn edge(spec: &EdgeHttp, first: Option<HttpFilter>, settings: &Settin
 
     let rules = &settings.http;
     // A client could set a header of the authorization service by a name with underscores.
-    let has_authorizer = spec.extensions.iter().any(|filter| filter.kind == ExtensionKind::Authorizer);
+    let has_authorizer = spec.policy_filters.has_grpc_authorizers
+        || spec.extensions.iter().any(|filter| filter.kind == ExtensionKind::Authorizer);
     any(&HttpConnectionManager {
         stat_prefix: format!("ingress_upstream_{}", spec.routes),
         common_http_protocol_options: has_authorizer.then(|| HttpProtocolOptions {

@@ -68,10 +68,16 @@ pub(in crate::resources) fn settings(
         }
     }
 
-    let share = if limits.0.is_empty() { 0 } else { MILLION };
+    let filter = LocalRateLimit { rate_limits, ..with_buckets(descriptors) };
+    Resource::of(&TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(&filter)) })
+}
+
+/// The filter with these buckets, and without the actions that choose them.
+pub(super) fn with_buckets(descriptors: Vec<LocalRateLimitDescriptor>) -> LocalRateLimit {
+    let share = if descriptors.is_empty() { 0 } else { MILLION };
     let share = RuntimeFractionalPercent { default_value: Some(millionths(share)), ..Default::default() };
     let header = HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned(), ..HeaderValue::default() };
-    let filter = LocalRateLimit {
+    LocalRateLimit {
         stat_prefix: "rate_limit".to_owned(),
         // Envoy requires this bucket. Only requests to which no limit applies take tokens from it.
         token_bucket: Some(bucket(u32::MAX, u32::MAX)),
@@ -84,11 +90,9 @@ pub(in crate::resources) fn settings(
             ..HeaderValueOption::default()
         }],
         descriptors,
-        rate_limits,
         max_dynamic_descriptors: Some(uint(BUCKETS_MAX)),
         ..LocalRateLimit::default()
-    };
-    Resource::of(&TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(&filter)) })
+    }
 }
 
 fn bucket(per_second: u32, burst: u32) -> TokenBucket {

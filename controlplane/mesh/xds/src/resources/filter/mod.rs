@@ -3,6 +3,7 @@
 
 pub(super) mod admission;
 pub(super) mod body_limit;
+pub(super) mod client_limits;
 pub(super) mod connection;
 pub(super) mod denied;
 pub(super) mod drain;
@@ -19,6 +20,7 @@ pub(super) mod local_ratelimit;
 pub(super) mod plain_requests;
 pub(super) mod ratelimit;
 pub(super) mod rbac;
+pub(super) mod route_authorizer;
 pub(super) mod router;
 pub(super) mod rule;
 pub(super) mod set_filter_state;
@@ -233,11 +235,15 @@ fn http_filters(listener: &Listener<'_>, settings: &Settings) -> Vec<HttpFilter>
         let disabled = is_of_routes || [drain::NAME, admission::NAME].contains(name);
         Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
     };
+    let edge = if let Listener::Edge(spec) = listener { Some(*spec) } else { None };
     let first = BEFORE_EXTENSIONS.iter();
     let last = after_extensions(settings.counts_grpc_methods);
     let extensions = listener.extensions().iter().map(extension::filter);
-    first
-        .filter_map(configured)
+    edge.and_then(route_authorizer::marker)
+        .into_iter()
+        .chain(first.filter_map(configured))
+        .chain(edge.and_then(client_limits::filter))
+        .chain(edge.into_iter().flat_map(route_authorizer::filters))
         .chain(body_limit::filters(listener))
         .chain(extensions)
         .chain(last.iter().filter_map(configured))

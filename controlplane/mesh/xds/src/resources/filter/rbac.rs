@@ -20,6 +20,7 @@ use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::matcher::metadata_matcher::path_segment;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern as TextPattern;
 use weft_proto::envoy::matcher::value_matcher::MatchPattern;
+use weft_proto::envoy::matcher::{FilterStateMatcher, filter_state_matcher};
 use weft_proto::envoy::matcher::{
     ListMatcher, MetadataMatcher, OrMatcher, PathMatcher, ValueMatcher, list_matcher, metadata_matcher, path_matcher,
 };
@@ -29,6 +30,7 @@ use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::{Any, any};
 
+use super::route_authorizer;
 use super::{FilterSettings, Listener, jwt_authn};
 use crate::resources::address_lists::{AddressLists, Ranges, misjudges_ipv6};
 use crate::resources::common::{self, exact, matching, string_matcher};
@@ -85,11 +87,22 @@ pub(in crate::resources) fn http_rules(
 }
 
 /// The rule of an API gateway's route: it allows the requests that meet the condition, from the clients that pass `sources`.
+/// With `needs_authorizers`, it refuses all requests on a listener that lacks their filters.
 pub(in crate::resources) fn of_route(
     condition: Option<&Expr>,
     sources: &SourceRule,
     address: ClientAddress,
+    needs_authorizers: bool,
 ) -> Option<Any> {
+    if needs_authorizers {
+        let is_present = filter_state_matcher::Matcher::StringMatch(common::exact(route_authorizer::PRESENT_VALUE));
+        let marker = FilterStateMatcher { key: route_authorizer::PRESENT.to_owned(), matcher: Some(is_present) };
+
+        let mut policy = of_clients(condition.unwrap_or(&Expr::Always(true)), sources, address);
+        policy.principals.push(identified(principal::Identifier::FilterState(marker)));
+        policy.principals = vec![all_of(policy.principals)];
+        return Some(allowing("authorizer", policy));
+    }
     if sources.is_open() {
         return condition.map(|condition| allowing("jwt", of_any_client(condition)));
     }

@@ -16,17 +16,19 @@ pub(in crate::resources) const TCP_CLUSTER: &str = "envoy.tcp_proxy.cluster";
 
 /// Each value has a key, a format string, and whether internal listeners get it too.
 pub(in crate::resources) fn filter(values: &[(&str, &str, SharedWithUpstream)]) -> Filter {
-    let value = |(key, format, shared): &(&str, &str, SharedWithUpstream)| {
-        let specifier = Some(data_source::Specifier::InlineString((*format).to_owned()));
-        let format = Some(Format::TextFormatSource(DataSource { specifier, ..DataSource::default() }));
-        let format = SubstitutionFormatString { format, ..SubstitutionFormatString::default() };
-        FilterStateValue {
-            key: Some(Key::ObjectKey((*key).to_owned())),
-            value: Some(Value::FormatString(format)),
-            shared_with_upstream: (*shared).into(),
-            ..FilterStateValue::default()
-        }
-    };
-    let config = Config { on_new_connection: values.iter().map(value).collect(), ..Config::default() };
+    let values = values.iter().map(|(key, format, shared)| value(key, format, *shared));
+    let config = Config { on_new_connection: values.collect(), ..Config::default() };
     super::network("envoy.filters.network.set_filter_state", any(&config))
+}
+
+pub(super) fn value(key: &str, format: &str, shared: SharedWithUpstream) -> FilterStateValue {
+    let specifier = Some(data_source::Specifier::InlineString(format.to_owned()));
+    let format = Some(Format::TextFormatSource(DataSource { specifier, ..DataSource::default() }));
+    let format = SubstitutionFormatString { format, ..SubstitutionFormatString::default() };
+    FilterStateValue {
+        key: Some(Key::ObjectKey(key.to_owned())),
+        value: Some(Value::FormatString(format)),
+        shared_with_upstream: shared.into(),
+        ..FilterStateValue::default()
+    }
 }

@@ -12,7 +12,7 @@ use weft_mesh::plan::GatewayPart;
 use weft_state::StateView;
 
 use super::Built;
-use super::filter::{body_limit, jwt_authn};
+use super::filter::{body_limit, client_limits, jwt_authn};
 
 pub(super) use routes::EncodedHosts;
 pub(super) use secret::leaf;
@@ -28,6 +28,7 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &GatewayPart, trust
         }
         GatewayPart::Routes(table) => Built::of([EncodedHosts::default().table(table, trust_domain)]),
         GatewayPart::BodyLimit(bytes) => Built::of([body_limit::resource(*bytes)]),
+        GatewayPart::ClientLimits(limits) => Built::of([client_limits::resource(limits)]),
         GatewayPart::Tokens(tokens) => Built::of([jwt_authn::of_gateway(tokens)]),
         GatewayPart::Secret(spec) => Built::of(secret::build(mesh, view, spec)),
         GatewayPart::Terminating(spec) => terminating::listener(mesh, view, spec),

@@ -13,7 +13,7 @@ use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
 
 use crate::resources::agent_log;
-use crate::resources::filter::{body_limit, grpc_web, jwt_authn, ratelimit, rbac};
+use crate::resources::filter::{body_limit, client_limits, grpc_web, jwt_authn, ratelimit, rbac, route_authorizer};
 use crate::resources::route::action::{self, Clusters};
 use crate::resources::route::draw::EarlierShares;
 use crate::set::Resource;
@@ -95,7 +95,7 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
     }
 }
 
-/// The Envoy routes of a group, each with the filter settings for its JWTs, address lists, body limit and gRPC-Web.
+/// The Envoy routes of a group, each with the filter settings for its JWTs, address lists, policy, body limit and gRPC-Web.
 /// `earlier` collects the host's routes that match only a share of requests, because the rest also reaches later groups.
 fn of_group(
     host: &plan::VirtualHost,
@@ -116,11 +116,11 @@ fn of_group(
 
     let providers = Some(group.providers()).filter(|providers| !providers.is_empty());
     let verify = providers.map(|providers| (jwt_authn::NAME.to_owned(), jwt_authn::of_route(&providers)));
-    let rules = |condition: Option<Expr>| {
-        let config = rbac::of_route(condition.as_ref(), &group.sources, host.client_address)?;
+    let rules = |condition: Option<Expr>, needs_authorizers: bool| {
+        let config = rbac::of_route(condition.as_ref(), &group.sources, host.client_address, needs_authorizers)?;
         Some((rbac::HTTP.to_owned(), config))
     };
-    let require = rules(host.condition(group));
+    let require = rules(host.condition(group), group.authorizer.is_some() && !host.is_for_built_in_proxy);
 
     let mut routes = Vec::new();
     for planned in &group.routes {
@@ -134,9 +134,15 @@ fn of_group(
         for mut route in action::routes(&planned, &draw, &clusters) {
             // Browsers send CORS preflight requests without credentials.
             if planned.answers_preflights() {
-                route.typed_per_filter_config.extend(rules(None));
+                route.typed_per_filter_config.extend(rules(None, false));
             } else {
                 route.typed_per_filter_config.extend(verify.iter().chain(&require).cloned());
+                if let Some(authorizer) = &group.authorizer {
+                    route_authorizer::enable(&mut route, authorizer, trust_domain, host.is_for_built_in_proxy);
+                }
+            }
+            if let Some(limit) = &group.client_limit {
+                client_limits::enable(&mut route, limit, host);
             }
             if let Some(bytes) = group.body_limit
                 && matches!(planned.action, Action::Forward(_))

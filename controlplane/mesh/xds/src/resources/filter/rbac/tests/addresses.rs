@@ -54,7 +54,7 @@ fn a_route_needs_both_its_condition_and_an_allowed_address() {
     let path = Expr::Path(Text::of(Form::Exact, "/a"));
     let open = sources(&json!({}));
     let listed = sources(&json!({"Allow": ["10.0.0.1"]}));
-    assert_eq!(of_route(None, &open, ClientAddress::default()), None);
+    assert_eq!(of_route(None, &open, ClientAddress::default(), false), None);
 
     let calls = [("10.0.0.1", "/a"), ("10.0.0.1", "/b"), ("10.0.0.2", "/a")];
     for (condition, sources, expected) in [
@@ -62,7 +62,7 @@ fn a_route_needs_both_its_condition_and_an_allowed_address() {
         (None, &listed, [true, true, false]),
         (Some(&path), &listed, [true, false, false]),
     ] {
-        let rules = per_route(&of_route(condition, sources, ClientAddress::default()).unwrap()).rules.unwrap();
+        let rules = per_route(&of_route(condition, sources, ClientAddress::default(), false).unwrap()).rules.unwrap();
         assert_eq!(calls.map(|(client, path)| Call { path, ..from(client) }.passes(&rules)), expected);
     }
 }
