@@ -20,25 +20,11 @@ pub(super) async fn check(installation: &Installation<'_>, lines: &mut Lines) {
         return;
     }
 
-    let mut ignored = Vec::new();
-    for other in listed.iter().flatten() {
-        ignored.extend(ingress::ignored_annotations(other).into_iter().map(|what| format!("{}: {what}", other.key())));
-    }
-    if !ignored.is_empty() {
-        lines.advise(
-            "weft obeys the annotations of Ingresses",
-            Ok(ignored),
-            "remove those that the applications do not need",
-        );
-    }
-
     let obstacles = listed.map(|all| {
         let mut obstacles = Vec::new();
         for other in all.iter().filter(|ingress| !is_ours(ingress)) {
-            let certificate = ingress::missing_certificate(&installation.settings, other);
-            obstacles.extend(
-                ingress::obstacles(other).into_iter().chain(certificate).map(|why| format!("{}: {why}", other.key())),
-            );
+            let warnings = ingress::warnings(&installation.settings, other);
+            obstacles.extend(warnings.into_iter().map(|why| format!("{}: {why}", other.key())));
         }
         obstacles
     });

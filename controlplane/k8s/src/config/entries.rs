@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::Serialize;
 use serde_json::{Value, json};
 use weft_model::config_entry::canary::Status;
-use weft_model::config_entry::{Canary, ConfigEntry, Kind, MESH_NAME, PROXY_DEFAULTS_NAME, VirtualPort};
+use weft_model::config_entry::{Canary, ConfigEntry, Document, Kind, MESH_NAME, PROXY_DEFAULTS_NAME, VirtualPort};
 use weft_model::names::namespace::ALL;
 
 use super::fields::{
@@ -119,7 +120,7 @@ impl<'a> Entries<'a> {
         }
     }
 
-    pub(super) fn none() -> Self {
+    pub(crate) fn none() -> Self {
         static STORED: Stored = Stored::new();
         static REFUSED: BTreeMap<String, String> = BTreeMap::new();
         Self::new(&STORED, &REFUSED)
@@ -248,6 +249,32 @@ impl<'a> Entries<'a> {
         Ok(())
     }
 
+    /// Like [`Self::add`], for a typed entry. Its own field `name` does not count.
+    pub(crate) fn add_document<T: Document + Serialize>(
+        &mut self,
+        name: &str,
+        source: &str,
+        document: &T,
+    ) -> Result<(), String> {
+        self.add(T::KIND, name, source, fields_of(document))
+    }
+
+    /// Like [`Self::add_virtual`], for a typed entry.
+    pub(crate) fn add_virtual_document<T: Document + Serialize>(
+        &mut self,
+        name: &str,
+        protocol: &str,
+        source: &str,
+        document: &T,
+    ) -> Result<(), String> {
+        self.add_virtual((T::KIND, fields_of(document)), name, protocol, source)
+    }
+
+    /// Adds the `service-defaults` of a name that only the controller uses.
+    pub(crate) fn add_protocol(&mut self, name: &str, protocol: &str, source: &str) -> Result<(), String> {
+        self.add(Kind::ServiceDefaults, name, source, json!({"Protocol": protocol}))
+    }
+
     /// The fields of an entry of a service, to which several sources may add. The entry is created if no source has it.
     pub(crate) fn shared(&mut self, kind: Kind, service: &str) -> Result<&mut Value, String> {
         let key = (kind, service.to_owned());
@@ -366,9 +393,17 @@ impl<'a> Entries<'a> {
         source: &str,
     ) -> Result<(), String> {
         self.check_free(&(kind, name.to_owned()))?;
-        self.add(Kind::ServiceDefaults, name, source, json!({"Protocol": protocol}))?;
+        self.add_protocol(name, protocol, source)?;
         self.add(kind, name, source, fields)
     }
+}
+
+fn fields_of(document: &impl Serialize) -> Value {
+    let mut fields = weft_codec::json::value(document);
+    if let Some(fields) = fields.as_object_mut() {
+        fields.shift_remove("Name");
+    }
+    fields
 }
 
 /// The source of an entry of a service to which no resource but only Services and routes have added.

@@ -160,9 +160,17 @@ fn resolve(value: &mut Value, own: &str, owners: &Owners) {
 
 /// Decodes and validates the fields of a config entry, as the servers will.
 pub(crate) fn checked(kind: Kind, mut fields: Map<String, Value>) -> Result<ConfigEntry, String> {
-    let listed = |faults: Faults| faults.0.iter().map(weft_model::Fault::in_file).collect::<Vec<_>>().join("; ");
     fields.insert("Kind".to_owned(), json!(kind));
     let entry = ConfigEntry::decode(fields.into()).map_err(|error| listed(error.faults()))?;
-    weft_mesh::restrictions::check_size(&entry).map_err(listed)?;
-    entry.validate().and_then(|()| weft_mesh::restrictions::check_entry(&entry)).map_err(listed).map(|()| entry)
+    check(&entry).map(|()| entry)
+}
+
+/// Validates a config entry, as the servers will.
+pub(crate) fn check(entry: &ConfigEntry) -> Result<(), String> {
+    weft_mesh::restrictions::check_size(entry).map_err(listed)?;
+    entry.validate().and_then(|()| weft_mesh::restrictions::check_entry(entry)).map_err(listed)
+}
+
+fn listed(faults: Faults) -> String {
+    faults.0.iter().map(weft_model::Fault::in_file).collect::<Vec<_>>().join("; ")
 }

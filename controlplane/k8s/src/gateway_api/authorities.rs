@@ -4,25 +4,31 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
-use serde_json::Value;
 
-use super::listeners::Certificates;
+use super::certificates::Certificates;
 use super::{Reference, may_refer};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
 use crate::kubernetes::api::{Gateway, ListenerSpec, ObjectRef, TlsMode, ValidationMode};
-use crate::kubernetes::resource::{CONFIG_MAP, GATEWAY};
+use crate::kubernetes::resource::{CONFIG_MAP, GATEWAY, SECRET};
 use crate::kubernetes::{Key, Object, Resource};
 
 const FIELD: &str = "ca.crt";
 const BYTES_MAX: usize = 64 << 10;
 
-/// The certificates of a ConfigMap in PEM, without the other text of its field.
-pub(super) fn read(config_map: &Object) -> Result<Value, String> {
+/// The certificates of a ConfigMap or a Secret in PEM, without the other text of its field.
+pub(super) fn read(resource: Resource, object: &Object) -> Result<String, String> {
     /// In base64, these are the 64 characters of a PEM line.
     const BYTES_PER_LINE: usize = 48;
 
-    let given = config_map.config_value(FIELD).trim_start_matches('\u{feff}');
+    // ingress-nginx refuses the certificates in this list.
+    if resource == SECRET && object.secret("ca.crl").is_some_and(|list| !list.is_empty()) {
+        return Err("a revocation list in ca.crl is not supported".to_owned());
+    }
+
+    let of_secret = object.secret(FIELD).unwrap_or_default();
+    let given = if resource == SECRET { &of_secret } else { object.config_value(FIELD) };
+    let given = given.trim_start_matches('\u{feff}');
     let block = |der: Result<CertificateDer<'_>, _>| {
         let der = der.ok().filter(|der| x509_parser::parse_x509_certificate(der).is_ok())?;
         let lines: Vec<_> = der.chunks(BYTES_PER_LINE).map(|chunk| STANDARD.encode(chunk)).collect();
@@ -31,7 +37,7 @@ pub(super) fn read(config_map: &Object) -> Result<Value, String> {
 
     let pem: Option<String> = CertificateDer::pem_slice_iter(given.as_bytes()).map(block).collect();
     match pem {
-        Some(pem) if (1..=BYTES_MAX).contains(&pem.len()) => Ok(Value::from(pem)),
+        Some(pem) if (1..=BYTES_MAX).contains(&pem.len()) => Ok(pem),
         _ => Err(format!("expected certificates in PEM in {FIELD}, of at most {BYTES_MAX} bytes")),
     }
 }
@@ -87,12 +93,12 @@ impl<'a> Validation<'a> {
         let mut unresolved = None;
         let invalid = Fault::with("InvalidCACertificateRef");
         for key in self.config_maps(cluster) {
-            let found = key.and_then(|key| match known.get(&(CONFIG_MAP, key.clone())) {
+            let found = key.and_then(|key| match known.authorities.get(&(CONFIG_MAP, key.clone())) {
                 Some(found) => found.as_ref().map_err(|why| invalid(format!("the ConfigMap {key}: {why}"))),
                 None => Err(invalid(format!("the ConfigMap {key} does not exist"))),
             });
             match found {
-                Ok(found) => pem.push_str(found.as_str().unwrap_or_default()),
+                Ok(found) => pem.push_str(found),
                 Err(fault) => unresolved = unresolved.or(Some(fault)),
             }
         }

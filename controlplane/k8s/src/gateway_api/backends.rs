@@ -1,19 +1,24 @@
 //! Compiles a route for one parent: resolves the backends of its rules, and adds the splitters that divide requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use serde_json::{Map, Value, json};
-use weft_model::config_entry::{Kind, SourceRanges, SourceRule};
+use serde_json::Value;
+use weft_model::config_entry::{
+    Kind, Route as RouterRoute, RouteDestination, RouteHttpMatch, RouteMirror, ServiceSplitter, SourceRanges,
+    SourceRule, Split, Sticky, StickyCookie, TcpRouteService,
+};
 use weft_model::names::namespace::split;
 
+use super::matches::{self, Match, Precedence};
 use super::route::{Attachment, Route};
-use super::rule::{self, Filters, Match, Precedence, RouteFields};
-use super::{Planner, Reference, may_refer, tls_policy};
+use super::rule::{self, Admission, Connection, Filters};
+use super::{Planner, Reference, ext_authz, may_refer, tls_policy};
 use crate::config::conditions::Fault;
 use crate::config::entries::Entries;
 use crate::kubernetes::Key;
-use crate::kubernetes::api::{MirrorFilter, ObjectRef, RouteRule, Service};
-use crate::kubernetes::resource::SERVICE;
+use crate::kubernetes::api::{FilterType, MirrorFilter, ObjectRef, RouteRule, Service};
+use crate::kubernetes::resource::{HTTP_ROUTE, SERVICE};
 use crate::{lenient, names};
 
 /// The parent for which a route is compiled.
@@ -24,6 +29,8 @@ pub(super) struct Parent<'a> {
     pub(super) namespace: &'a str,
     /// The protocol of a Service, which all backends must have; `None` for a Gateway.
     pub(super) protocol: Option<&'a str>,
+    /// Whether a TrafficPolicy gives the whole Gateway an authorization service.
+    pub(super) has_ext_authz: bool,
 }
 
 impl Parent<'_> {
@@ -32,23 +39,16 @@ impl Parent<'_> {
     }
 }
 
-/// A backend's part of the requests of a rule.
-pub(super) struct Share {
-    pub(super) target: String,
-    pub(super) weight: f64,
-    /// The other fields of its split.
-    pub(super) fields: Map<String, Value>,
-}
-
 /// A route of a `service-router`.
 #[derive(Clone, Default)]
 pub(super) struct Compiled {
     pub(super) precedence: Precedence,
-    pub(super) route: Value,
+    pub(super) route: RouterRoute,
+    /// The backends of a route for connections, which has no `route`.
+    pub(super) services: Vec<TcpRouteService>,
     /// The protocol of the backends; `None` if the proxy answers the requests itself.
     pub(super) protocol: Option<String>,
-    /// The clients of a Gateway that may use the route.
-    pub(super) sources: SourceRule,
+    pub(super) admission: Admission,
     /// The maximum size of a request body at a Gateway.
     pub(super) body_limit: Option<u64>,
     /// The host that the route matches at a Gateway; empty for all.
@@ -58,7 +58,7 @@ pub(super) struct Compiled {
 impl Compiled {
     /// A route that answers the same requests with status 500.
     pub(super) fn failing(&self) -> Self {
-        let route = rule::respond(self.route["Match"]["HTTP"].clone(), 500);
+        let route = rule::respond(rule::criteria_of(&mut self.route.clone()).clone(), 500);
         Self { precedence: self.precedence, route, ..Self::default() }.guarded()
     }
 
@@ -67,7 +67,7 @@ impl Compiled {
     pub(super) fn guarded(self) -> Self {
         let everybody =
             SourceRanges { allow: vec!["0.0.0.0/0".to_owned(), "::/0".to_owned()], ..SourceRanges::default() };
-        Self { sources: SourceRule::of([&everybody]), ..self }
+        Self { admission: Admission { sources: SourceRule::of([&everybody]), ..Admission::default() }, ..self }
     }
 }
 
@@ -78,11 +78,11 @@ impl Rules {
     /// Reads the rules without a look at their backends.
     ///
     /// # Errors
-    /// No rule is valid. A route with a TrafficPolicy stays, so that no other route gets its requests.
+    /// No rule is valid. A route with a TrafficPolicy or an authorization service stays, so that no other route gets its requests.
     pub(super) fn read(route: &Route) -> Result<Self, Fault> {
         let read = |(position, rule): (usize, &RouteRule)| {
             let placed = |why| format!("rules[{position}]: {why}");
-            match rule::matches(rule, route.is_grpc()) {
+            match matches::of_rule(rule, route.is_grpc()) {
                 Ok(matches) => {
                     let filters = filters(rule, &matches).map_err(placed);
                     (matches, filters)
@@ -94,7 +94,7 @@ impl Rules {
 
         let mut all_filters = route.object.spec.rules.iter().flat_map(|rule| &rule.filters);
         if rules.iter().all(|(_, filters)| filters.is_err())
-            && all_filters.all(|filter| filter.traffic_policy().is_none())
+            && all_filters.all(|filter| filter.traffic_policy().is_none() && filter.kind != FilterType::ExternalAuth)
             && let Some((_, Err(first))) = rules.first()
         {
             return Err(Fault::new("UnsupportedValue", first));
@@ -128,20 +128,24 @@ impl Rules {
 
 fn filters(rule: &RouteRule, matches: &[Match]) -> Result<Filters, String> {
     let filters = Filters::of_rule(rule)?;
-    let of_backends = rule.backend_refs.iter().map(split_fields).collect::<Result<Vec<_>, _>>()?;
-    let routes = matches.iter().flat_map(|Match { criteria, .. }| filters.routes(criteria, &Map::new()));
-    rule::check(routes.chain(of_backends.into_iter().map(|fields| json!({"Destination": fields})))).map(|()| filters)
+    let of_backends = rule.backend_refs.iter().map(header_changes).collect::<Result<Vec<_>, _>>()?;
+    let routes = matches.iter().flat_map(|Match { criteria, .. }| filters.routes(criteria));
+    rule::check(routes.chain(of_backends.into_iter().map(rule::leading_to))).map(|()| filters)
 }
 
 /// Checks a rule of an HTTPRoute, without the objects that it refers to.
 pub(crate) fn check_rule(rule: &Value) -> Result<(), String> {
     let rule = lenient::decode(rule);
-    filters(&rule, &rule::matches(&rule, false)?).map(drop)
+    filters(&rule, &matches::of_rule(&rule, false)?).map(drop)
 }
 
-/// The fields of a split for the filters of a backend.
-fn split_fields(backend: &ObjectRef) -> Result<Map<String, Value>, String> {
-    backend.filters.iter().map(rule::header_changes).collect()
+/// A destination with only the header changes of a backend's filters.
+fn header_changes(backend: &ObjectRef) -> Result<RouteDestination, String> {
+    let mut changes = RouteDestination::default();
+    for filter in &backend.filters {
+        rule::add_header_changes(&mut changes, filter)?;
+    }
+    Ok(changes)
 }
 
 /// Compiles the rules of one route.
@@ -170,8 +174,33 @@ pub(super) fn compile(
     (compiled, compiler.attachment)
 }
 
+/// Adds the entries that lead to an authorization service, as if it were a backend of the route. Returns its name in the
+/// mesh, and the services behind it.
+pub(super) fn authorizer(
+    planner: &mut Planner<'_, '_, '_>,
+    route: &Route,
+    parent: Parent<'_>,
+    callee: &ext_authz::Callee,
+) -> Result<(String, BTreeSet<String>), String> {
+    // The protocol of the checks does not depend on that of the route.
+    let resource = if route.is_grpc() && !callee.is_grpc { HTTP_ROUTE } else { route.resource };
+    let route = Route { resource, object: Arc::clone(&route.object), parents: BTreeMap::new() };
+    let mut compiler = Compiler { planner, route: &route, parent, attachment: Attachment::default() };
+
+    let connection = Connection { has_tls: callee.has_tls, ..Connection::default() };
+    let mut protocol = callee.is_grpc.then(|| "grpc".to_owned());
+    match compiler.backend_name(&callee.reference, &connection, &mut protocol) {
+        Ok(name) => Ok((name, compiler.attachment.called)),
+        Err(fault) => Err(format!("the authorization service cannot be called: {}", fault.message)),
+    }
+}
+
 /// Compiles each match into the routes that `routes` builds from its criteria.
-fn for_each_match(matches: &[Match], protocol: Option<&str>, routes: impl Fn(&Value) -> Vec<Value>) -> Vec<Compiled> {
+fn for_each_match(
+    matches: &[Match],
+    protocol: Option<&str>,
+    routes: impl Fn(&RouteHttpMatch) -> Vec<RouterRoute>,
+) -> Vec<Compiled> {
     let mut compiled = Vec::new();
     for Match { precedence, criteria } in matches {
         for route in routes(criteria) {
@@ -199,7 +228,7 @@ impl Compiler<'_, '_, '_, '_> {
             Err(why) => {
                 let fault = Fault::new("UnsupportedValue", format!("Dropped Rule: {why}"));
                 self.attachment.invalid_rule.get_or_insert(fault);
-                return fail_all();
+                return fail_all().into_iter().map(Compiled::guarded).collect();
             }
         };
         let filters = self.with_policies(filters.clone()).map_err(Fault::with("InvalidExtensionRef"));
@@ -207,30 +236,47 @@ impl Compiler<'_, '_, '_, '_> {
 
         let mut compiled = self.valid_rule(position, matches, &filters, failure).unwrap_or_else(fail_all);
         for route in &mut compiled {
-            route.sources.clone_from(&filters.sources);
+            route.admission.clone_from(&filters.admission);
         }
         compiled
     }
 
     /// Adds the settings of a rule's TrafficPolicies to its filters.
     fn with_policies(&mut self, mut filters: Filters) -> Result<Filters, String> {
-        if filters.policies.is_empty() {
+        if filters.policies.is_empty() && filters.ext_authz.is_empty() {
             return Ok(filters);
         }
 
         let keys: Vec<_> = filters.policies.iter().map(|name| Key::new(self.route.object.namespace(), name)).collect();
-        let combined = self.planner.traffic_policies.combine(&keys, self.parent.source)?;
+        let mut combined = self.planner.traffic_policies.combine(&keys, self.parent.source)?;
+        combined.ext_authz.append(&mut filters.ext_authz);
+
         if !combined.sources.is_open() && !self.parent.is_gateway() {
             return Err("sourceRanges apply only to the routes of a Gateway: use intentions for a Service".to_owned());
+        }
+        if (!combined.ext_authz.is_empty() || combined.rate_limit.is_some()) && !self.parent.is_gateway() {
+            return Err("extAuthz and rateLimit apply only to the routes of a Gateway: use ServiceDefaults".to_owned());
         }
         if combined.jwt.is_some() {
             return Err("jwt applies only to a whole Gateway: use intentions for a route's backends".to_owned());
         }
-        if let Some(fault) = &combined.fault {
-            filters.destination.insert("Fault".to_owned(), weft_codec::json::value(fault));
+
+        let ext_authz = match combined.ext_authz.as_slice() {
+            [] => None,
+            [only] if only.rules.is_empty() && !self.parent.has_ext_authz => {
+                let (service, called) = authorizer(self.planner, self.route, self.parent, &only.callee())?;
+                self.attachment.called.extend(called);
+                Some(only.settings(service))
+            }
+            _ => return Err(ext_authz::ONLY_ONE.to_owned()),
+        };
+
+        filters.destination.fault = combined.fault;
+        if let Some(retry) = combined.retry {
+            retry.replace_in(&mut filters.destination);
         }
-        filters.destination.extend(combined.retry.unwrap_or_default());
-        Ok(Filters { sources: combined.sources, ..filters })
+        let admission = Admission { sources: combined.sources, ext_authz, rate_limit: combined.rate_limit };
+        Ok(Filters { admission, ..filters })
     }
 
     /// The routes of a rule with valid filters; `None` if no valid backend gets requests. The share of invalid backends gets
@@ -243,45 +289,56 @@ impl Compiler<'_, '_, '_, '_> {
         failure: u16,
     ) -> Option<Vec<Compiled>> {
         if filters.redirect.is_some() {
-            return Some(for_each_match(matches, None, |criteria| filters.routes(criteria, &Map::new())));
+            return Some(for_each_match(matches, None, |criteria| filters.routes(criteria)));
         }
 
         let mut protocol = self.parent.protocol.map(str::to_owned);
-        let (mut target, failing_percent) = self.backends(position, &mut protocol)?;
-        let mirrors = filters.mirrors.iter().filter_map(|mirror| self.mirror(mirror, &mut protocol)).collect();
-        target.insert("Mirror".to_owned(), mirrors);
+        let (service, failing_percent) = self.backends(position, &filters.connection, &mut protocol)?;
+        let mirror = filters.mirrors.iter().filter_map(|mirror| self.mirror(mirror, &mut protocol)).collect();
+        let destination = RouteDestination { service, mirror, ..filters.destination.clone() };
+        let filters = Filters { destination, ..filters.clone() };
 
         Some(for_each_match(matches, protocol.as_deref(), |criteria| {
-            let mut routes = filters.routes(criteria, &target);
+            let mut routes = filters.routes(criteria);
             // A route in front takes the share of the invalid backends.
             if failing_percent > 0.0 {
-                let mut share = criteria.clone();
-                share["Percent"] = json!(failing_percent);
+                let share = RouteHttpMatch { percent: Some(failing_percent), ..criteria.clone() };
                 routes.insert(0, rule::respond(share, failure));
             }
             routes
         }))
     }
 
-    /// The fields of a destination that lead to the backends of a rule, and the percentage of the requests whose backends
+    /// The name that leads to the backends of a rule, and the percentage of the requests whose backends
     /// are invalid. `None` if no valid backend gets requests.
     ///
     /// Adds a splitter if one is needed, and records the first invalid backend in the route's status.
-    fn backends(&mut self, position: usize, protocol: &mut Option<String>) -> Option<(Map<String, Value>, f64)> {
+    fn backends(
+        &mut self,
+        position: usize,
+        connection: &Connection,
+        protocol: &mut Option<String>,
+    ) -> Option<(String, f64)> {
         let route = self.route;
-        let mut shares = Vec::<Share>::new();
+        let mut shares = Vec::<Split>::new();
         let mut invalid_weight = 0.0;
         for backend in &route.object.spec.rules[position].backend_refs {
             let weight = backend.weight.unwrap_or(1) as f64;
-            let fields = split_fields(backend).unwrap_or_default();
-            match self.resolve(backend, protocol) {
+            let RouteDestination { request_headers, response_headers, .. } =
+                header_changes(backend).unwrap_or_default();
+            let differs =
+                |share: &Split| share.request_headers != request_headers || share.response_headers != response_headers;
+
+            match self.resolve(backend, connection, protocol) {
                 None => invalid_weight += weight,
-                Some(target) if shares.iter().any(|share| share.target == target && share.fields != fields) => {
+                Some(service) if shares.iter().any(|share| share.service == service && differs(share)) => {
                     let why = "two backends of a rule have the same instances, and different filters";
                     self.attachment.unresolved.get_or_insert(Fault::new("UnsupportedValue", why));
                     invalid_weight += weight;
                 }
-                Some(target) => shares.push(Share { target, weight, fields }),
+                Some(service) => {
+                    shares.push(Split { service, weight, request_headers, response_headers, ..Split::default() })
+                }
             }
         }
 
@@ -293,14 +350,17 @@ impl Compiler<'_, '_, '_, '_> {
 
         // A single backend without filters needs no splitter.
         let target = match &shares[..] {
-            [only] if only.fields.is_empty() => only.target.clone(),
-            _ => self.add_splitter(position, shares, protocol.as_deref())?,
+            [only] if only.request_headers.is_none() && only.response_headers.is_none() => only.service.clone(),
+            _ => {
+                let splitter = ServiceSplitter { sticky: sticky(connection), ..splitter(shares) };
+                self.add_splitter(position, &splitter, protocol.as_deref())?
+            }
         };
-        Some((fields(&target), failing_percent))
+        Some((target, failing_percent))
     }
 
     /// Adds the splitter of the rule at this position, and returns its name.
-    fn add_splitter(&mut self, position: usize, shares: Vec<Share>, protocol: Option<&str>) -> Option<String> {
+    fn add_splitter(&mut self, position: usize, splitter: &ServiceSplitter, protocol: Option<&str>) -> Option<String> {
         let Route { resource, object, .. } = self.route;
         let parent = format!("{} {}{}", resource.kind, self.parent.source, self.parent.protocol.unwrap_or_default());
         let owner = self.planner.settings.owner();
@@ -308,35 +368,47 @@ impl Compiler<'_, '_, '_, '_> {
 
         // The ports of a Service share the splitter.
         if !self.planner.entries.wanted.contains_key(&(Kind::ServiceSplitter, name.clone())) {
-            let entry = (Kind::ServiceSplitter, splitter(shares.into_iter()));
-            let added = self.planner.entries.add_virtual(entry, &name, protocol?, self.parent.source);
+            let added = self.planner.entries.add_virtual_document(&name, protocol?, self.parent.source, splitter);
             self.noted(added.map_err(Fault::with("UnsupportedValue")))?;
         }
         Some(name)
     }
 
-    fn mirror(&mut self, mirror: &MirrorFilter, protocol: &mut Option<String>) -> Option<Value> {
-        let service = self.resolve(&mirror.backend_ref, protocol)?;
-        Some(json!({"Service": service, "Percent": mirror.percentage()}))
+    fn mirror(&mut self, mirror: &MirrorFilter, protocol: &mut Option<String>) -> Option<RouteMirror> {
+        let service = self.resolve(&mirror.backend_ref, &Connection::default(), protocol)?;
+        Some(RouteMirror { service, percent: mirror.percentage(), ..RouteMirror::default() })
     }
 
     /// Like [`Self::backend_name`], and records a fault in the route's status.
-    fn resolve(&mut self, backend: &ObjectRef, protocol: &mut Option<String>) -> Option<String> {
-        let name = self.backend_name(backend, protocol);
+    fn resolve(
+        &mut self,
+        backend: &ObjectRef,
+        connection: &Connection,
+        protocol: &mut Option<String>,
+    ) -> Option<String> {
+        let name = self.backend_name(backend, connection, protocol);
         self.noted(name)
     }
 
     /// Adds the config entries that lead to a backend, and returns its name in the mesh. All backends of a rule need
     /// one `protocol`, which the first one sets if the parent has none.
-    fn backend_name(&mut self, backend: &ObjectRef, protocol: &mut Option<String>) -> Result<String, Fault> {
+    fn backend_name(
+        &mut self,
+        backend: &ObjectRef,
+        connection: &Connection,
+        protocol: &mut Option<String>,
+    ) -> Result<String, Fault> {
         let route = self.route;
         let (service, port) = service(self.planner, route, self.parent, backend)?;
+        self.attachment.called.extend(self.planner.destinations.services_behind(service, port));
+
         let key = service.key();
         let wanted = protocol.as_deref().unwrap_or(if route.is_grpc() { "grpc" } else { "http" }).to_owned();
 
         // Only Gateways apply BackendTLSPolicies.
         if self.parent.is_gateway()
-            && let Some(name) = tls_policy::backend(self.planner, service, port, &wanted, self.parent.source)?
+            && let Some(name) =
+                tls_policy::backend(self.planner, (service, port), connection, &wanted, self.parent.source)?
         {
             *protocol = Some(wanted);
             return Ok(name);
@@ -357,7 +429,8 @@ impl Compiler<'_, '_, '_, '_> {
                 format!("the port {port} of the Service {key} has the protocol {found}, and the route needs {needed}");
             return Err(Fault::new("UnsupportedProtocol", why));
         }
-        destinations.backend(entries, service, port, needed).map_err(Fault::with("UnsupportedValue"))
+        let affinity = connection.affinity.as_ref();
+        destinations.balanced_backend(entries, service, port, needed, affinity).map_err(Fault::with("UnsupportedValue"))
     }
 
     fn noted<T>(&mut self, outcome: Result<T, Fault>) -> Option<T> {
@@ -408,7 +481,8 @@ pub(super) fn service<'a>(
         Some(number) => service.tcp_port(number).map(|port| port.number),
     };
     planner.destinations.check_backend(service, port.unwrap_or_default()).map_err(Fault::with("UnsupportedValue"))?;
-    let missing = || Fault::new("BackendNotFound", format!("the Service {key} has no port {}", json!(backend.port)));
+    let number = backend.port.unwrap_or_default();
+    let missing = || Fault::new("BackendNotFound", format!("the Service {key} has no port {number}"));
     let port = port.ok_or_else(missing)?;
 
     // Calls carry the Gateway's identity. So a backend in another namespace needs a grant to redirect them, by
@@ -431,7 +505,7 @@ pub(super) fn service<'a>(
 
 /// The names of the splitters that were added for the rules of a route.
 pub(super) fn splitters(entries: &Entries<'_>, compiled: &[Compiled]) -> BTreeSet<String> {
-    let targets = compiled.iter().map(|compiled| lenient::decode::<RouteFields>(&compiled.route).destination.service);
+    let targets = compiled.iter().flat_map(|compiled| &compiled.route.destination).map(|to| to.service.clone());
     targets.filter(|name| entries.wanted.contains_key(&(Kind::ServiceSplitter, name.clone()))).collect()
 }
 
@@ -443,32 +517,34 @@ pub(super) fn remove_splitters(entries: &mut Entries<'_>, compiled: &[Compiled])
     }
 }
 
-fn fields(service: &str) -> Map<String, Value> {
-    Map::from_iter([("Service".to_owned(), json!(service))])
+/// A second cookie keeps a session on its backend, while the weights change.
+fn sticky(connection: &Connection) -> Option<Sticky> {
+    let policy = connection.affinity.as_ref()?;
+    let settings = policy.cookie_config.as_ref()?;
+    let name = format!("{}-backend", policy.field_value);
+    let cookie = StickyCookie { name, ttl: settings.ttl, path: settings.path.clone() };
+    Some(Sticky { cookie: Some(cookie), ..Sticky::default() })
 }
 
-/// The fields of a `service-splitter`. The sum of the weights must be above 0.
-pub(super) fn splitter(shares: impl Iterator<Item = Share>) -> Value {
-    let mut merged = Vec::<Share>::new();
+/// A `service-splitter` whose weights are in percent. The sum of the given weights must be above 0.
+pub(super) fn splitter(shares: Vec<Split>) -> ServiceSplitter {
+    let mut splits = Vec::<Split>::new();
     for share in shares {
-        match merged.iter_mut().find(|known| known.target == share.target) {
+        match splits.iter_mut().find(|known| known.service == share.service) {
             Some(known) => known.weight += share.weight,
-            None => merged.push(share),
+            None => splits.push(share),
         }
     }
-    let total: f64 = merged.iter().map(|share| share.weight).sum();
+    let total: f64 = splits.iter().map(|split| split.weight).sum();
 
     // Rounding the running sum makes the hundredths of a percent add up to 100 %.
     let mut sum = 0.0;
     let mut assigned = 0.0;
-    let mut splits = Vec::new();
-    for Share { target, weight, mut fields } in merged {
-        sum += weight;
+    for split in &mut splits {
+        sum += split.weight;
         let until_here = (sum / total * 10_000.0).round();
-        fields.insert("Weight".to_owned(), json!((until_here - assigned) / 100.0));
-        fields.insert("Service".to_owned(), json!(target));
-        splits.push(fields);
+        split.weight = (until_here - assigned) / 100.0;
         assigned = until_here;
     }
-    json!({"Splits": splits})
+    ServiceSplitter { splits, ..ServiceSplitter::default() }
 }

@@ -1,10 +1,9 @@
 //! Compiles a TCPRoute or a TLSRoute into weighted services: those of a Gateway's `tcp-route`, or of a Service's splitter.
 
-use serde_json::{Map, Value, json};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{ServiceSplitter, Split, TcpRouteService};
 
 use super::Planner;
-use super::backends::{self, Compiled, Parent, Share};
+use super::backends::{self, Compiled, Parent};
 use super::route::{Attachment, Route};
 use crate::config::conditions::Fault;
 use crate::kubernetes::api::Service;
@@ -18,21 +17,23 @@ pub(super) fn compile(
     parent: Parent<'_>,
 ) -> (Vec<Compiled>, Attachment) {
     let (services, attachment) = weighted_services(planner, route, parent);
-    let route = services.into_iter().map(|(name, weight)| json!({"Name": name, "Weight": weight})).collect();
-    (vec![Compiled { route, ..Compiled::default() }], attachment)
+    (vec![Compiled { services, ..Compiled::default() }], attachment)
 }
 
-/// Compiles a TCPRoute into the fields of a `service-splitter`, and returns them with the route's status.
-pub(super) fn splitter(planner: &mut Planner<'_, '_, '_>, route: &Route, parent: Parent<'_>) -> (Value, Attachment) {
+/// Compiles a TCPRoute into a `service-splitter`, and returns it with the route's status.
+pub(super) fn splitter(
+    planner: &mut Planner<'_, '_, '_>,
+    route: &Route,
+    parent: Parent<'_>,
+) -> (ServiceSplitter, Attachment) {
     let (mut services, attachment) = weighted_services(planner, route, parent);
     if services.is_empty() {
-        services.push((nowhere(planner, parent.source), 1));
+        services.push(TcpRouteService { name: nowhere(planner, parent.source), weight: 1 });
     }
 
-    let share = |(target, weight): (String, u64)| Share { target, weight: weight as f64, fields: Map::new() };
-    let mut fields = backends::splitter(services.into_iter().map(share));
-    fields["Connections"] = json!(true);
-    (fields, attachment)
+    let share = |TcpRouteService { name, weight }| Split { service: name, weight: weight.into(), ..Split::default() };
+    let splitter = backends::splitter(services.into_iter().map(share).collect());
+    (ServiceSplitter { connections: true, ..splitter }, attachment)
 }
 
 /// The names and weights of a route's backends; none if no valid one gets connections.
@@ -40,14 +41,16 @@ fn weighted_services(
     planner: &mut Planner<'_, '_, '_>,
     route: &Route,
     parent: Parent<'_>,
-) -> (Vec<(String, u64)>, Attachment) {
+) -> (Vec<TcpRouteService>, Attachment) {
     let mut attachment = Attachment { source: parent.source.to_owned(), ..Attachment::default() };
     let mut shares = Vec::new();
     // The Gateway API allows one rule.
     let references = route.object.spec.rules.first().map(|rule| rule.backend_refs.as_slice()).unwrap_or_default();
     for reference in references {
-        let name = backends::service(planner, route, parent, reference)
-            .and_then(|(service, port)| backend(planner, service, port));
+        let name = backends::service(planner, route, parent, reference).and_then(|(service, port)| {
+            attachment.called.extend(planner.destinations.services_behind(service, port));
+            backend(planner, service, port)
+        });
         let name = name.map_err(|fault| attachment.unresolved.get_or_insert(fault)).ok();
         shares.push((name, reference.weight.unwrap_or(1)));
     }
@@ -62,7 +65,7 @@ fn weighted_services(
     for (name, weight) in shares {
         // An invalid backend keeps its share: a service without instances closes these connections.
         let name = name.unwrap_or_else(|| nowhere(planner, parent.source));
-        services.push((name, weight));
+        services.push(TcpRouteService { name, weight: u32::try_from(weight).unwrap_or(u32::MAX) });
     }
     (services, attachment)
 }
@@ -71,7 +74,7 @@ fn weighted_services(
 fn nowhere(planner: &mut Planner<'_, '_, '_>, source: &str) -> String {
     let name = format!("{}_invalid-backend-{}", planner.settings.owner(), names::digest(source, 12));
     // Another route of the parent may have added the entry.
-    let _ = planner.entries.add(Kind::ServiceDefaults, &name, source, json!({"Protocol": "tcp"}));
+    let _ = planner.entries.add_protocol(&name, "tcp", source);
     name
 }
 

@@ -1,16 +1,19 @@
 //! Gateways: their routes and their status. Each becomes an `api-gateway`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use weft_model::config_entry::{Kind, SourceRanges, SourceRule};
+use weft_model::config_entry::{ApiGateway, Kind, SourceRanges, SourceRule};
 
-use super::backends::{Compiled, Parent, Rules, compile};
+use super::backends::{Compiled, Parent, Rules, authorizer, compile};
+use super::certificates::Certificates;
+use super::ext_authz::{self, Guard};
 use super::hostnames::{Specificity, intersection, specificity};
-use super::listeners::{Certificates, Listener, own_gateways};
+use super::listeners::{Listener, own_gateways};
 use super::ports::{ListenerRoutes, Port};
 use super::route::{Attachment, Route};
+use super::rule::stored_bytes;
 use super::traffic_policy::Combined;
 use super::{Planner, class, connections};
 use crate::config::conditions::{Conditions, Fault};
@@ -45,6 +48,9 @@ pub(super) struct PlannedGateway {
     /// The bytes of the routes that are attached.
     bytes: usize,
     pub(super) policy: Combined,
+    /// The authorization services of that policy, and the services with sidecars behind them.
+    pub(super) guards: Vec<Guard>,
+    pub(super) called: BTreeSet<String>,
     /// Why the Gateway's TrafficPolicies cannot be applied, so that it refuses all clients.
     pub(super) invalid_policy: Option<Fault>,
     /// Whether the Gateway needs to see the addresses of its clients.
@@ -146,11 +152,37 @@ fn addresses(planner: &Planner<'_, '_, '_>, gateway: &Gateway) -> Vec<String> {
     service.map(of_service).unwrap_or_default()
 }
 
+/// Resolves the authorization services of a Gateway's policies, as if they were backends of the Gateway itself.
+fn guards_of(
+    planner: &mut Planner<'_, '_, '_>,
+    gateway: &Gateway,
+    policy: &Combined,
+) -> Result<(Vec<Guard>, BTreeSet<String>), String> {
+    let source = source(&GATEWAY, gateway);
+    let parent = Parent { source: &source, namespace: gateway.namespace(), protocol: None, has_ext_authz: true };
+    let route = Route::standing_for(GATEWAY, &gateway.key(), Vec::new());
+
+    let mut guards = Vec::new();
+    let mut called = BTreeSet::new();
+    for settings in &policy.ext_authz {
+        let (name, services) = authorizer(planner, &route, parent, &settings.callee())?;
+        guards.extend(settings.guards(name));
+        called.extend(services);
+    }
+    Ok((guards, called))
+}
+
 impl PlannedGateway {
     /// Checks a Gateway, which has no routes yet.
     pub(super) fn new(planner: &mut Planner<'_, '_, '_>, certificates: &Certificates, object: &Arc<Gateway>) -> Self {
         let policies = planner.traffic_policies.targeting(&object.key());
-        let (policy, invalid_policy) = match planner.traffic_policies.combine(&policies, &source(&GATEWAY, object)) {
+        let mut guards = Vec::new();
+        let mut called = BTreeSet::new();
+        let combined = planner.traffic_policies.combine(&policies, &source(&GATEWAY, object)).and_then(|policy| {
+            (guards, called) = guards_of(planner, object, &policy)?;
+            Ok(policy)
+        });
+        let (policy, invalid_policy) = match combined {
             Ok(policy) => (policy, None),
             Err(why) => {
                 let closed = Combined { sources: SourceRule::of([&SourceRanges::nobody()]), ..Combined::default() };
@@ -169,6 +201,8 @@ impl PlannedGateway {
             bytes: 0,
             needs_client_addresses: !policy.sources.is_open(),
             policy,
+            guards,
+            called,
             invalid_policy,
         }
     }
@@ -180,7 +214,8 @@ impl PlannedGateway {
         certificates: &Certificates,
         by_listener: &[ListenerRoutes],
     ) {
-        self.needs_client_addresses |= by_listener.iter().flatten().any(|(.., route)| !route.sources.is_open());
+        self.needs_client_addresses |=
+            by_listener.iter().flatten().any(|(.., route)| route.admission.needs_client_addresses());
         if self.refusal.is_none() {
             self.refusal = self.add_entries(planner, certificates, by_listener).map_err(Fault::with("Invalid")).err();
         }
@@ -210,8 +245,8 @@ impl PlannedGateway {
         };
         if let Err(fault) = self.reserve_bytes(route, &compiled, &hosts) {
             super::backends::remove_splitters(planner.entries, &compiled);
-            // No open route may get the requests of one whose address lists have made it too large.
-            let is_restricted = compiled.iter().any(|route| !route.sources.is_open());
+            // No open route may get the requests of one whose restrictions have made it too large.
+            let is_restricted = compiled.iter().any(|route| !route.admission.is_open());
             compiled = if is_restricted { compiled.iter().map(Compiled::failing).collect() } else { Vec::new() };
             if is_restricted && self.reserve_bytes(route, &compiled, &hosts).is_ok() {
                 attachment.unresolved = Some(fault);
@@ -253,12 +288,17 @@ impl PlannedGateway {
         }
 
         let source = source(&GATEWAY, &self.object);
-        let parent = Parent { source: &source, namespace: self.object.namespace(), protocol: None };
+        let parent = self.as_parent(&source);
         Ok(if route.is_http() {
             compile(planner, route, &rules, parent)
         } else {
             connections::compile(planner, route, parent)
         })
+    }
+
+    /// `source` is that of the Gateway's entries.
+    pub(super) fn as_parent<'a>(&'a self, source: &'a str) -> Parent<'a> {
+        Parent { source, namespace: self.object.namespace(), protocol: None, has_ext_authz: !self.guards.is_empty() }
     }
 
     /// Counts a route against the Gateway's size limits. Its matches are repeated for each host of each listener.
@@ -268,7 +308,7 @@ impl PlannedGateway {
         compiled: &[Compiled],
         hosts: &BTreeMap<usize, Hosts>,
     ) -> Result<(), Fault> {
-        let route_bytes = stored_size(compiled);
+        let route_bytes = ext_authz::with_copies(&self.guards, compiled.len(), stored_size(compiled));
         let overhead = if route.is_http() { 16 } else { TCP_ROUTE_BYTES };
         let bytes: usize =
             hosts.values().flatten().map(|(_, host)| route_bytes + (host.len() + overhead) * compiled.len()).sum();
@@ -353,17 +393,21 @@ impl PlannedGateway {
                 prefix: self.prefix(&owner, number),
                 number,
                 policy: &self.policy,
+                guards: &self.guards,
                 has_separate_hosts: self.object.spec.ingress_class.is_some(),
             };
             ports.extend(port.add(listeners)?);
         }
 
-        let mut fields = json!({"Listeners": ports});
-        let backends = planner.policies.of_gateway(&source);
-        if !backends.is_empty() {
-            fields["TLSBackends"] = backends.into();
+        if ports.is_empty() {
+            return Ok(());
         }
-        if ports.is_empty() { Ok(()) } else { planner.entries.add(Kind::ApiGateway, name, &source, fields) }
+        let tls_backends = planner.policies.of_gateway(&source);
+        planner.entries.add_document(
+            name,
+            &source,
+            &ApiGateway { listeners: ports, tls_backends, ..Default::default() },
+        )
     }
 
     /// The beginning of the names of a port's entries.
@@ -429,13 +473,15 @@ impl PlannedGateway {
 
 /// What routes add to the entries of a Gateway for each host and listener, without the names of the hosts.
 pub(super) fn stored_size(compiled: &[Compiled]) -> usize {
-    let mut bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len()).sum();
+    let mut bytes: usize = compiled.iter().map(|compiled| stored_bytes(&compiled.route)).sum();
+    bytes += compiled.iter().flat_map(|compiled| &compiled.services).map(stored_bytes).sum::<usize>();
 
     let mut ordered = Vec::from_iter(compiled);
     ordered.sort_by_key(|route| route.precedence);
-    ordered.dedup_by(|one, other| one.sources == other.sources);
-    for ranges in ordered.iter().filter_map(|route| route.sources.ranges()) {
-        bytes += RESTRICTED_BYTES + weft_codec::json::value(&ranges).to_string().len();
+    ordered.dedup_by(|one, other| one.admission == other.admission);
+    for admission in ordered.iter().map(|route| &route.admission).filter(|admission| !admission.is_open()) {
+        let settings = (admission.sources.ranges(), &admission.ext_authz, &admission.rate_limit);
+        bytes += RESTRICTED_BYTES + stored_bytes(&settings);
     }
     bytes
 }

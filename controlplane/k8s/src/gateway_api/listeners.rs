@@ -1,39 +1,32 @@
 //! The listeners of a Gateway: their faults, their certificates, and the routes that they allow.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rustls::sign::CertifiedKey;
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use serde_json::{Value, json};
+use weft_model::config_entry::{ApiGateway, ApiGatewayListener, ApiGatewayTls, BUILTIN_CA, ResourceReference};
 
-use super::authorities::{self, Validation};
+use super::authorities::Validation;
+use super::certificates::Certificates;
 use super::class::is_own;
 use super::hostnames::intersection;
 use super::route::Route;
-use super::{Reference, ingress, may_refer, tls_policy};
-use crate::bootstrap::{CERTIFICATE, PRIVATE_KEY};
+use super::{Reference, may_refer};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
-use crate::http::Error;
+use crate::config::kinds;
 use crate::kubernetes::api::{
     FromNamespaces, Gateway, ListenerProtocol, ListenerSpec, ObjectRef, RouteKind, RouteNamespaces, TlsMode,
     ValidationMode,
 };
-use crate::kubernetes::resource::{
-    CONFIG_MAP, GATEWAY, GATEWAY_API, GRPC_ROUTE, HTTP_ROUTE, SECRET, TCP_ROUTE, TLS_ROUTE,
-};
-use crate::kubernetes::{Key, Kubernetes, Object, Resource};
+use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GRPC_ROUTE, HTTP_ROUTE, SECRET, TCP_ROUTE, TLS_ROUTE};
+use crate::kubernetes::{Key, Labels};
 use crate::pod::{ADMIN_PORT, READY_PORT};
 use crate::settings::Settings;
 
-/// The most ConfigMaps of one namespace that a round reads.
-const CONFIG_MAPS_MAX: usize = 64;
-
-/// The fields of the `inline-certificate` of each Secret that a Gateway may use, and the CA certificates of each
-/// ConfigMap; or why the object has none.
-pub(crate) type Certificates = BTreeMap<(Resource, Key), Result<Value, String>>;
+/// The keys of a listener's `tls.options`.
+pub(crate) const MIN_VERSION_OPTION: &str = "weft.internal/tls-min-version";
+pub(crate) const MAX_VERSION_OPTION: &str = "weft.internal/tls-max-version";
+pub(crate) const CIPHER_SUITES_OPTION: &str = "weft.internal/cipher-suites";
 
 /// A listener of a Gateway.
 #[derive(Clone)]
@@ -43,8 +36,8 @@ pub(super) struct Listener {
     pub(super) hostname: String,
     pub(super) protocol: ListenerProtocol,
     terminates_tls: bool,
-    /// The CA certificates that verify clients; empty: clients need no certificate.
-    pub(super) client_roots: String,
+    /// What the listener demands from the handshakes of its clients: versions, cipher suites and certificates.
+    pub(super) terms: ApiGatewayTls,
     /// The kinds of routes that the listener allows and weft supports.
     pub(super) kinds: Vec<&'static str>,
     namespaces: RouteNamespaces,
@@ -74,73 +67,13 @@ pub(crate) fn own_gateways<'a>(settings: &Settings, cluster: &'a Cluster) -> Vec
     gateways
 }
 
-/// Reads the Secrets and ConfigMaps that Gateways may use. The controller cannot list or watch these kinds.
-///
-/// A missing object is left out of the result. One that is invalid, or that the API server refuses, is listed with the
-/// reason.
-pub(crate) async fn read_certificates(
-    kubernetes: &Kubernetes,
-    settings: &Settings,
-    cluster: &Cluster,
-) -> Result<Certificates, Error> {
-    let mut certificates = Certificates::new();
-    let mut counts = BTreeMap::<String, usize>::new();
-    for (resource, key) in referenced(settings, cluster) {
-        if resource == CONFIG_MAP {
-            let count = counts.entry(key.namespace.clone()).or_default();
-            *count += 1;
-            if *count > CONFIG_MAPS_MAX {
-                let why = format!("a namespace can have {CONFIG_MAPS_MAX} ConfigMaps with CA certificates");
-                certificates.insert((resource, key), Err(why));
-                continue;
-            }
-        }
-
-        let read = if resource == SECRET { certificate } else { authorities::read };
-        let found = match kubernetes.get(&resource, &key).await {
-            Err(error) if error.is_refusal() => Some(Err(error.to_string())),
-            found => found?.map(|object| read(&object)),
-        };
-        certificates.extend(found.map(|found| ((resource, key), found)));
-    }
-    Ok(certificates)
-}
-
-/// The Secrets and ConfigMaps with certificates that the Gateways and the TLS policies refer to.
-fn referenced(settings: &Settings, cluster: &Cluster) -> BTreeSet<(Resource, Key)> {
-    let mut gateways = own_gateways(settings, cluster);
-    gateways.retain(|gateway| cluster.mesh_namespace(settings, gateway.namespace()).is_some());
-
-    let has_gateways = !gateways.is_empty() || settings.gateways.ingress.is_some();
-    let policies = cluster.tls_policies.values().filter(|policy| has_gateways && settings.watches(policy.namespace()));
-    let mut validations: Vec<_> = policies.map(|policy| tls_policy::validation(policy)).collect();
-
-    let mut objects: BTreeSet<_> = ingress::secrets(settings, cluster).into_iter().map(|key| (SECRET, key)).collect();
-    for gateway in gateways {
-        for listener in &gateway.spec.listeners {
-            let secrets =
-                listener.tls.certificate_refs.iter().flat_map(|reference| secret(cluster, gateway, reference));
-            objects.extend(secrets.map(|key| (SECRET, key)));
-            validations.extend(Validation::of_clients(gateway, listener));
-        }
-    }
-
-    let config_maps = validations.iter().flat_map(|validation| validation.config_maps(cluster)).flatten();
-    objects.extend(config_maps.map(|key| (CONFIG_MAP, key)));
-    objects
-}
-
-/// The fields of the `inline-certificate` of a Secret.
-pub(super) fn certificate(secret: &Object) -> Result<Value, String> {
-    let [chain, key] = [CERTIFICATE, PRIVATE_KEY].map(|field| secret.secret(field).unwrap_or_default());
-    let certificates = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
-    let parts = certificates.ok().zip(PrivateKeyDer::from_pem_slice(key.as_bytes()).ok());
-    match parts.map(|(chain, key)| CertifiedKey::from_der(chain, key, &rustls::crypto::aws_lc_rs::default_provider())) {
-        Some(Ok(_)) => Ok(json!({"Certificate": chain, "PrivateKey": key})),
-        Some(Err(_)) | None => {
-            Err(format!("expected a certificate in {CERTIFICATE} and its key in {PRIVATE_KEY}, both in PEM"))
-        }
-    }
+/// Checks an `api-gateway` with one listener as the servers will, so that a fault in one of its parts stops no other part.
+pub(super) fn check_gateway(complete: impl FnOnce(&mut ApiGateway)) -> Result<(), String> {
+    let listener =
+        ApiGatewayListener { name: "http".to_owned(), port: 80, protocol: "http".to_owned(), ..Default::default() };
+    let mut gateway = ApiGateway { name: "gateway".to_owned(), listeners: vec![listener], ..ApiGateway::default() };
+    complete(&mut gateway);
+    kinds::check(&gateway.into())
 }
 
 /// The source of a Secret's `inline-certificate`.
@@ -148,7 +81,7 @@ pub(super) fn secret_source(secret: &Key) -> String {
     format!("Secret {secret}")
 }
 
-fn secret(cluster: &Cluster, gateway: &Gateway, reference: &ObjectRef) -> Result<Key, Fault> {
+pub(super) fn secret(cluster: &Cluster, gateway: &Gateway, reference: &ObjectRef) -> Result<Key, Fault> {
     let reference = Reference::read(reference, gateway.namespace(), "", SECRET.kind);
     if !reference.is(&SECRET) {
         return Err(Fault::new(
@@ -181,12 +114,15 @@ impl Listener {
             if terminates_tls { usable_secrets(cluster, gateway, certificates, given) } else { Ok(Vec::new()) };
 
         let (client_roots, unresolved_ca) = match Validation::of_clients(gateway, given) {
-            None => (Ok(String::new()), None),
+            None => {
+                (given.tls.client_ca.as_ref().map_or(Ok(String::new()), |key| certificates.ca_of_secret(key)), None)
+            }
             Some(validation) if matches!(validation.mode, None | Some(ValidationMode::AllowValidOnly)) => {
                 validation.resolve(cluster, certificates)
             }
             Some(_) => (Err(Fault::new("UnsupportedValue", "spec.tls.frontend needs the mode AllowValidOnly")), None),
         };
+        let terms = client_roots.and_then(|roots| terms(&given.tls.options, roots, terminates_tls));
         let (kinds, unsupported_kind) = allowed_kinds(given);
 
         Self {
@@ -199,8 +135,8 @@ impl Listener {
             namespaces: given.allowed_routes.namespaces.clone(),
             unresolved: secrets.clone().err().or(unresolved_ca).or(unsupported_kind),
             secrets: secrets.unwrap_or_default(),
-            refusal: refusal(given).or(client_roots.clone().err()),
-            client_roots: client_roots.unwrap_or_default(),
+            refusal: refusal(given).or(terms.clone().err()),
+            terms: terms.unwrap_or_default(),
             conflict: conflict(given, &gateway.spec.listeners),
             overlaps: overlap(given, &gateway.spec.listeners),
             attached: 0,
@@ -246,6 +182,29 @@ impl Listener {
     }
 }
 
+/// Reads `tls.options`. Those of other implementations are ignored.
+fn terms(options: &Labels, client_roots: String, terminates_tls: bool) -> Result<ApiGatewayTls, Fault> {
+    let unsupported = |why: String| Fault::new("UnsupportedValue", format!("tls.options: {why}"));
+
+    let mut terms = ApiGatewayTls::default();
+    for (key, value) in options.iter().filter(|(key, _)| key.starts_with("weft.internal/")) {
+        match key.as_str() {
+            _ if !terminates_tls => return Err(unsupported(format!("{key} needs a listener that terminates TLS"))),
+            MIN_VERSION_OPTION => terms.min_version.clone_from(value),
+            MAX_VERSION_OPTION => terms.max_version.clone_from(value),
+            CIPHER_SUITES_OPTION => terms.cipher_suites = value.split(',').map(|name| name.trim().to_owned()).collect(),
+            _ => return Err(unsupported(format!("{key} is not a known option"))),
+        }
+    }
+
+    if terms != ApiGatewayTls::default() {
+        let certificates = vec![ResourceReference { kind: BUILTIN_CA.to_owned(), ..ResourceReference::default() }];
+        let tls = ApiGatewayTls { certificates, ..terms.clone() };
+        check_gateway(|gateway| gateway.listeners[0].tls = tls).map_err(unsupported)?;
+    }
+    Ok(ApiGatewayTls { client_ca_certificates: client_roots, ..terms })
+}
+
 /// The kinds of routes for the protocol of a listener; none if weft does not support the protocol.
 const fn route_kinds(protocol: &ListenerProtocol) -> &'static [&'static str] {
     match protocol {
@@ -284,7 +243,7 @@ fn refusal(listener: &ListenerSpec) -> Option<Fault> {
     if [ADMIN_PORT, READY_PORT].contains(port) {
         return Some(Fault::new("PortUnavailable", format!("the proxy itself uses the port {port}")));
     }
-    None
+    listener.tls.refusal.clone().map(Fault::with("UnsupportedValue"))
 }
 
 /// The Secrets with a listener's certificates, if it has some and can use them all.
@@ -302,11 +261,13 @@ fn usable_secrets(
     let mut secrets = Vec::new();
     for reference in &listener.tls.certificate_refs {
         let key = secret(cluster, gateway, reference)?;
-        match certificates.get(&(SECRET, key.clone())) {
+        match certificates.of_servers.get(&key) {
             Some(Ok(_)) => secrets.push(key),
             Some(Err(why)) => return Err(invalid(format!("the Secret {key}: {why}"))),
             None if key.name.is_empty() => {
-                return Err(invalid("spec.tls needs a secretName, because weft has no default certificate".to_owned()));
+                return Err(invalid(
+                    "spec.tls needs a secretName, unless the chart sets ingress.defaultCertificate".to_owned(),
+                ));
             }
             None => return Err(invalid(format!("the Secret {key} does not exist"))),
         }

@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use serde_json::{Value, json};
-use weft_model::config_entry::Kind;
+use weft_model::config_entry::{Kind, Route as RouterRoute, RouteDestination};
 
 use super::backends::{Compiled, Parent, Rules, compile, remove_splitters, splitters};
+use super::matches::prefix;
 use super::route::{Attachment, Route};
-use super::rule::{respond, router};
+use super::rule::{criteria_of, leading_to, respond, router, stored_bytes};
 use super::{Planner, connections};
 use crate::config::conditions::Fault;
 use crate::config::destinations::app_protocol;
@@ -206,14 +206,12 @@ fn add_splitter(
     port: u16,
 ) -> Result<Attachment, Fault> {
     let source = source(&SERVICE, service);
-    let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some("tcp") };
-    let (fields, attachment) = connections::splitter(planner, route, parent);
+    let parent =
+        Parent { source: &source, namespace: service.namespace(), protocol: Some("tcp"), has_ext_authz: false };
+    let (splitter, attachment) = connections::splitter(planner, route, parent);
 
     let name = format!("{}_splits-{port}", planner.destinations.alias(service));
-    planner
-        .entries
-        .add_virtual((Kind::ServiceSplitter, fields), &name, "tcp", &source)
-        .map_err(Fault::with("Conflicted"))?;
+    planner.entries.add_virtual_document(&name, "tcp", &source, &splitter).map_err(Fault::with("Conflicted"))?;
     planner.destinations.set_router(service, port, name, "tcp".to_owned());
     Ok(attachment)
 }
@@ -248,7 +246,8 @@ fn add_router(
     let (name, is_virtual) = planner.destinations.router_of(planner.entries, service, port, &protocol);
     planner.entries.check_free(&(Kind::ServiceRouter, name.clone())).map_err(Fault::with("Conflicted"))?;
     let source = source(&SERVICE, service);
-    let parent = Parent { source: &source, namespace: service.namespace(), protocol: Some(&protocol) };
+    let parent =
+        Parent { source: &source, namespace: service.namespace(), protocol: Some(&protocol), has_ext_authz: false };
 
     // Compile each route for the callers to which it applies. Only routes from other namespaces have a size limit.
     let mut by_callers = BTreeMap::<Callers<'_>, Vec<Compiled>>::new();
@@ -281,14 +280,14 @@ fn add_router(
     if !has_producer || is_virtual {
         let backend = planner.destinations.backend(planner.entries, service, port, &protocol);
         let backend = backend.map_err(Fault::with("UnsupportedValue"))?;
-        router_routes.push(json!({"Destination": {"Service": backend}}));
+        router_routes.push(leading_to(RouteDestination { service: backend, ..RouteDestination::default() }));
     }
 
-    let fields = router(&json!(router_routes));
+    let router = router(router_routes);
     let added = if is_virtual {
-        planner.entries.add_virtual((Kind::ServiceRouter, fields), &name, &protocol, &source)
+        planner.entries.add_virtual_document(&name, &protocol, &source, &router)
     } else {
-        planner.entries.add(Kind::ServiceRouter, &name, &source, fields)
+        planner.entries.add_document(&name, &source, &router)
     };
     added.map_err(Fault::with("Conflicted"))?;
     planner.destinations.set_router(service, port, name, protocol);
@@ -303,7 +302,7 @@ enum Callers<'a> {
 }
 
 /// The routes of a router. Those of each group of callers are sorted by precedence, and end with a 404 for all other requests.
-fn ordered_routes(planner: &Planner<'_, '_, '_>, by_callers: BTreeMap<Callers<'_>, Vec<Compiled>>) -> Vec<Value> {
+fn ordered_routes(planner: &Planner<'_, '_, '_>, by_callers: BTreeMap<Callers<'_>, Vec<Compiled>>) -> Vec<RouterRoute> {
     let mut routes = Vec::new();
     for (callers, mut compiled) in by_callers {
         let names = match callers {
@@ -316,9 +315,9 @@ fn ordered_routes(planner: &Planner<'_, '_, '_>, by_callers: BTreeMap<Callers<'_
         }
 
         compiled.sort_by_key(|compiled| compiled.precedence);
-        let not_found = respond(json!({"PathPrefix": "/"}), 404);
+        let not_found = respond(prefix("/"), 404);
         for mut route in compiled.into_iter().map(|compiled| compiled.route).chain([not_found]) {
-            route["Match"]["HTTP"]["Callers"] = json!(names);
+            criteria_of(&mut route).callers.clone_from(&names);
             routes.push(route);
         }
     }
@@ -363,8 +362,8 @@ fn admits(
 /// Estimates how many bytes these routes from `namespace` and their splitters add to the config entries.
 fn stored_size(planner: &Planner<'_, '_, '_>, namespace: &str, compiled: &[Compiled]) -> usize {
     // Each route repeats the list of its callers.
-    let callers_bytes = json!(planner.destinations.services_in(namespace)).to_string().len();
-    let mut bytes: usize = compiled.iter().map(|compiled| compiled.route.to_string().len() + callers_bytes).sum();
+    let callers_bytes = stored_bytes(&planner.destinations.services_in(namespace));
+    let mut bytes: usize = compiled.iter().map(|compiled| stored_bytes(&compiled.route) + callers_bytes).sum();
 
     for name in splitters(planner.entries, compiled) {
         let splitter = &planner.entries.wanted[&(Kind::ServiceSplitter, name)];

@@ -8,14 +8,18 @@
 
 mod authorities;
 pub(crate) mod backends;
+mod certificates;
 mod class;
 mod connections;
 mod deployment;
+pub(crate) mod entrances;
 pub(crate) mod exposure;
+mod ext_authz;
 mod gateway;
 pub(crate) mod hostnames;
 pub(crate) mod ingress;
-mod listeners;
+pub(crate) mod listeners;
+mod matches;
 mod mesh;
 mod ports;
 mod route;
@@ -29,9 +33,10 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+pub(crate) use certificates::{Certificates, needed_certificates, read_certificates};
 pub(crate) use class::FINALIZER as CLASS_FINALIZER;
 pub(crate) use deployment::Deployed;
-pub(crate) use listeners::{Certificates, own_gateways, read_certificates};
+pub(crate) use listeners::own_gateways;
 pub(crate) use traffic_policy::validate as validate_traffic_policy;
 
 use crate::cluster::Cluster;

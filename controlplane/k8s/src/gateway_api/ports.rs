@@ -3,18 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
-use weft_model::config_entry::{Kind, SERVICE_ROUTERS_META, SourceRanges, SourceRule};
+use weft_model::config_entry::{
+    ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, HttpRoute, HttpRouteFilters, HttpRouteMatch, HttpRouteRule,
+    HttpRouteService, NamedMatch, PathMatch, ResourceReference, Route, SERVICE_ROUTERS_META, SourceRanges, TcpRoute,
+    TcpRouteService,
+};
 
 use super::backends::Compiled;
+use super::certificates::Certificates;
+use super::ext_authz::{self, Guard};
 use super::hostnames::{Specificity, covers, intersection, specificity};
-use super::listeners::{Certificates, Listener, secret_source};
-use super::rule::{RouteFields, respond, usual_port};
+use super::listeners::{Listener, secret_source};
+use super::matches::prefix;
+use super::rule::{self, Admission, criteria_of, respond, usual_port};
 use super::traffic_policy::Combined;
 use crate::config::entries::Entries;
 use crate::kubernetes::api::ListenerProtocol;
-use crate::kubernetes::resource::SECRET;
-use crate::{lenient, names};
+use crate::names;
 
 /// The routes of a listener from the oldest to the newest, each with the specificity of its own host name, and the hosts
 /// that it has in common with the listener.
@@ -34,13 +39,14 @@ pub(super) struct Port<'a, 'e> {
     pub(super) number: u16,
     /// The TrafficPolicies of the Gateway.
     pub(super) policy: &'a Combined,
+    pub(super) guards: &'a [Guard],
     /// Whether [`Self::add_host`] adds the routes of named hosts, as for an IngressClass.
     pub(super) has_separate_hosts: bool,
 }
 
 impl Port<'_, '_> {
     /// Adds the entries of the port, and returns its listeners of the `api-gateway`.
-    pub(super) fn add(&mut self, mut all: Vec<Attached<'_>>) -> Result<Vec<Value>, String> {
+    pub(super) fn add(&mut self, mut all: Vec<Attached<'_>>) -> Result<Vec<ApiGatewayListener>, String> {
         // A client uses only the listener with the most specific host name.
         all.sort_by_key(|(listener, _)| specificity(&listener.hostname));
         let Some((first, routes)) = all.iter().copied().find(|(listener, _)| listener.fault().is_none()) else {
@@ -50,7 +56,7 @@ impl Port<'_, '_> {
         match (&first.protocol, all.len()) {
             (ListenerProtocol::Tcp, _) => {
                 // Nothing distinguishes TCP connections, so the oldest route gets all of them.
-                let services = routes.first().map_or(&Value::Null, |(_, _, compiled)| &compiled.route);
+                let services = routes.first().map_or(&[][..], |(_, _, compiled)| &compiled.services);
                 Ok(vec![self.tcp("", &[], services)?])
             }
             (ListenerProtocol::Https, _) if self.has_separate_hosts => {
@@ -66,36 +72,44 @@ impl Port<'_, '_> {
 
     /// Adds the routes of one host to the listeners with these server names. No other entry refers to the host's
     /// entries, so they can be written on their own.
-    pub(super) fn add_host(
+    pub(super) fn add_host(&mut self, host: &str, server_names: &[&str], routes: Vec<Compiled>) -> Result<(), String> {
+        self.add_host_as(&suffix(host), host, server_names, routes)
+    }
+
+    /// Makes these listeners answer the requests for a host with status 421, although they serve a wider host.
+    pub(super) fn refuse_host(&mut self, host: &str, server_names: &[&str]) -> Result<(), String> {
+        let misdirected = Compiled { route: respond(prefix("/"), 421), ..Compiled::default() };
+        self.add_host_as(&suffix(&format!("{host} elsewhere")), host, server_names, vec![misdirected])
+    }
+
+    fn add_host_as(
         &mut self,
+        suffix: &str,
         host: &str,
         server_names: &[&str],
         mut routes: Vec<Compiled>,
     ) -> Result<(), String> {
         routes.sort_by_key(|route| route.precedence);
-        let parent = |name: &&str| json!({"Name": self.gateway, "SectionName": self.section(name)});
-        let parents: Vec<_> = server_names.iter().map(parent).collect();
-        let mut fields = json!({"Parents": parents, "Meta": {SERVICE_ROUTERS_META: "true"}});
 
-        if host.starts_with('*') {
+        let route = if let Some(domain) = host.strip_prefix('*') {
             // `Hostnames` takes no wildcard. The routers match the host, and a header ranks them before the default routes.
-            let routes = routes.into_iter().map(|route| for_host(route, host)).collect();
-            let mut rules = self.routers(&suffix(host), routes)?;
-            for rule in &mut rules {
-                let header = json!({"Match": "suffix", "Name": "host", "Value": host.trim_start_matches('*')});
-                rule["Matches"] = json!([{"Path": {"Match": "prefix", "Value": "/"}, "Headers": [header]}]);
-            }
-            fields["Rules"] = rules.into();
+            let header = NamedMatch { kind: "suffix".to_owned(), name: "host".to_owned(), value: domain.to_owned() };
+            let path = PathMatch { kind: "prefix".to_owned(), value: "/".to_owned() };
+            let matches = vec![HttpRouteMatch { path, headers: vec![header], ..HttpRouteMatch::default() }];
+
+            let rules = self.routers(suffix, routes.into_iter().map(|route| for_host(route, host)).collect())?;
+            let rules = rules.into_iter().map(|rule| HttpRouteRule { matches: matches.clone(), ..rule });
+            self.http_route(server_names, rules.collect())
         } else {
-            fields["Hostnames"] = json!([host]);
-            fields["Rules"] = self.routers(&suffix(host), routes)?.into();
-        }
-        self.entries.add(Kind::HttpRoute, &format!("{}{}", self.prefix, suffix(host)), self.source, fields)
+            let rules = self.routers(suffix, routes)?;
+            HttpRoute { hostnames: vec![host.to_owned()], ..self.http_route(server_names, rules) }
+        };
+        self.entries.add_document(&format!("{}{suffix}", self.prefix), self.source, &route)
     }
 
     /// The HTTPS listeners of a port whose clients choose a listener by the server name. The `api-gateway` answers a request
     /// for the host of another listener with status 421.
-    fn https(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
+    fn https(&mut self, all: &[Attached<'_>]) -> Result<Vec<ApiGatewayListener>, String> {
         let mut valid = all.to_vec();
         valid.retain(|(listener, _)| listener.protocol == ListenerProtocol::Https && listener.fault().is_none());
         if valid.is_empty() {
@@ -103,8 +117,10 @@ impl Port<'_, '_> {
         }
 
         let hosts = || all.iter().map(|(listener, _)| listener.hostname.as_str());
+        let has_catch_all = hosts().any(str::is_empty);
         let mut listeners = Vec::new();
         let mut all_routers = Vec::new();
+        let common_terms = common_terms(valid.iter().map(|(listener, _)| *listener));
         for (listener, routes) in valid.iter().copied() {
             let name = &listener.hostname;
             if self.has_separate_hosts && !name.is_empty() {
@@ -119,17 +135,24 @@ impl Port<'_, '_> {
 
             let routers = self.routers(&suffix(name), ordered((listener, &routes)).collect())?;
             listeners.push(self.http(name, &[listener], &routers)?);
-            all_routers.extend(routers);
+            if listener.terms == common_terms {
+                all_routers.extend(routers);
+            } else if !has_catch_all {
+                let misdirected = Compiled { route: respond(prefix("/"), 421), ..Compiled::default() };
+                let elsewhere = suffix(&format!("{name} elsewhere"));
+                all_routers.extend(self.routers(&elsewhere, vec![for_host(misdirected, name)])?);
+            }
         }
 
-        // Load balancers often send no server name. Unless a listener accepts that, add one with all certificates and routes.
-        let has_catch_all = hosts().any(str::is_empty);
+        // Load balancers often send no server name. Unless a listener accepts that, add one with the certificates and routes
+        // of all listeners that make the same demands on a handshake.
         if !has_catch_all {
             // With a route for all hosts here, the other listeners answer `*` with status 421 instead of listing each host.
             if self.has_separate_hosts {
                 all_routers = self.routers("", vec![not_found("")])?;
             }
-            let certified: Vec<_> = valid.iter().map(|(listener, _)| *listener).collect();
+            let mut certified: Vec<_> = valid.iter().map(|(listener, _)| *listener).collect();
+            certified.retain(|listener| listener.terms == common_terms);
             listeners.push(self.http("", &certified, &all_routers)?);
         }
         Ok(listeners)
@@ -137,7 +160,7 @@ impl Port<'_, '_> {
 
     /// A listener for each host name of the port's TLSRoutes. The other names of TLS listeners, and those of invalid
     /// listeners, are closed, so that no wider listener gets their connections.
-    fn tls(&mut self, all: &[Attached<'_>]) -> Result<Vec<Value>, String> {
+    fn tls(&mut self, all: &[Attached<'_>]) -> Result<Vec<ApiGatewayListener>, String> {
         let mut by_host = BTreeMap::new();
         for (position, (listener, routes)) in all.iter().copied().enumerate() {
             let is_valid = listener.fault().is_none();
@@ -151,13 +174,13 @@ impl Port<'_, '_> {
                 let mut routes: Vec<_> = routes.iter().filter(|(_, host, _)| !is_taken(host)).collect();
                 routes.sort_by_key(|(rank, ..)| *rank);
                 for (_, host, compiled) in routes {
-                    by_host.entry(host.as_str()).or_insert((Some(listener), &compiled.route));
+                    by_host.entry(host.as_str()).or_insert((Some(listener), compiled.services.as_slice()));
                 }
             }
 
             // An entry without services closes the connections for the listener's remaining names.
             if all.len() > 1 || by_host.is_empty() {
-                by_host.entry(&listener.hostname).or_insert((None, &Value::Null));
+                by_host.entry(&listener.hostname).or_insert((None, &[]));
             }
         }
 
@@ -170,91 +193,111 @@ impl Port<'_, '_> {
     }
 
     /// Adds routes, and returns the rules of an `http-route` that lead to them.
-    fn routers(&mut self, suffix: &str, routes: Vec<Compiled>) -> Result<Vec<Value>, String> {
+    fn routers(&mut self, suffix: &str, routes: Vec<Compiled>) -> Result<Vec<HttpRouteRule>, String> {
         let mut rules = Vec::new();
-        for (number, group) in grouped(routes).into_iter().enumerate() {
+        for (number, group) in grouped(ext_authz::guarded(self.guards, routes)).into_iter().enumerate() {
             let name = format!("{}{suffix}_{number}", self.prefix);
             let protocol = group.protocol.as_deref().unwrap_or("http");
-            let router = super::rule::router(&json!(group.routes));
-            self.entries.add_virtual((Kind::ServiceRouter, router), &name, protocol, self.source)?;
+            self.entries.add_virtual_document(&name, protocol, self.source, &rule::router(group.routes))?;
 
-            let mut rule = json!({"Services": [{"Name": name}]});
-            if let Some(ranges) = group.sources.ranges() {
-                rule["Filters"]["SourceRanges"] = weft_codec::json::value(&ranges);
-            }
-            if let Some(bytes) = group.body_limit {
-                rule["Filters"]["MaxRequestBodyBytes"] = json!(bytes);
-            }
-            rules.push(rule);
+            let Admission { sources, ext_authz, rate_limit } = group.admission;
+            let filters = HttpRouteFilters {
+                source_ranges: sources.ranges(),
+                max_request_body_bytes: group.body_limit.unwrap_or_default(),
+                ..HttpRouteFilters::default()
+            };
+            let services = vec![HttpRouteService { name, weight: 1, ..HttpRouteService::default() }];
+            rules.push(HttpRouteRule { filters, services, ext_authz, rate_limit, ..HttpRouteRule::default() });
         }
         Ok(rules)
     }
 
     /// Adds an `http-route` with these rules, and returns the listener to which it is attached.
-    fn http(&mut self, server_name: &str, of: &[&Listener], rules: &[Value]) -> Result<Value, String> {
-        self.route(Kind::HttpRoute, server_name, json!({"Rules": rules, "Meta": {SERVICE_ROUTERS_META: "true"}}))?;
+    fn http(
+        &mut self,
+        server_name: &str,
+        of: &[&Listener],
+        rules: &[HttpRouteRule],
+    ) -> Result<ApiGatewayListener, String> {
+        let route = self.http_route(&[server_name], rules.to_vec());
+        self.entries.add_document(&format!("{}{}", self.prefix, suffix(server_name)), self.source, &route)?;
         Ok(self.listener("http", server_name, of))
     }
 
     /// Adds a `tcp-route` to these services, and returns its listener. Without services, the listener closes its connections.
-    fn tcp(&mut self, server_name: &str, of: &[&Listener], services: &Value) -> Result<Value, String> {
-        if services.as_array().is_some_and(|services| !services.is_empty()) {
-            self.route(Kind::TcpRoute, server_name, json!({"Services": services}))?;
+    fn tcp(
+        &mut self,
+        server_name: &str,
+        of: &[&Listener],
+        services: &[TcpRouteService],
+    ) -> Result<ApiGatewayListener, String> {
+        if !services.is_empty() {
+            let route =
+                TcpRoute { parents: self.parents(&[server_name]), services: services.to_vec(), ..Default::default() };
+            self.entries.add_document(&format!("{}{}", self.prefix, suffix(server_name)), self.source, &route)?;
         }
         Ok(self.listener("tcp", server_name, of))
     }
 
-    fn route(&mut self, kind: Kind, server_name: &str, mut fields: Value) -> Result<(), String> {
-        fields["Parents"] = json!([{"Name": self.gateway, "SectionName": self.section(server_name)}]);
-        self.entries.add(kind, &format!("{}{}", self.prefix, suffix(server_name)), self.source, fields)
+    fn http_route(&self, server_names: &[&str], rules: Vec<HttpRouteRule>) -> HttpRoute {
+        let meta = [(SERVICE_ROUTERS_META.to_owned(), "true".to_owned())].into_iter().collect();
+        HttpRoute { parents: self.parents(server_names), rules, meta, ..HttpRoute::default() }
+    }
+
+    fn parents(&self, server_names: &[&str]) -> Vec<ResourceReference> {
+        let parent = |server_name: &&str| ResourceReference {
+            name: self.gateway.to_owned(),
+            section_name: self.section(server_name),
+            ..ResourceReference::default()
+        };
+        server_names.iter().map(parent).collect()
     }
 
     fn section(&self, server_name: &str) -> String {
         format!("port-{}{}", self.number, suffix(server_name))
     }
 
-    /// A listener of the `api-gateway` with the certificates of these listeners of the Gateway.
-    fn listener(&mut self, protocol: &str, server_name: &str, of: &[&Listener]) -> Value {
-        let mut references = Vec::new();
+    /// A listener of the `api-gateway` with the certificates of these listeners of the Gateway, whose terms are the same.
+    fn listener(&mut self, protocol: &str, server_name: &str, of: &[&Listener]) -> ApiGatewayListener {
+        let mut certificates = Vec::new();
         for secret in of.iter().flat_map(|listener| &listener.secrets) {
             let name = format!("{}_{}_{}", self.owner, secret.namespace, secret.name);
-            let reference = json!({"Name": name});
-            if let Some(Ok(fields)) = self.certificates.get(&(SECRET, secret.clone()))
-                && !references.contains(&reference)
+            let reference = ResourceReference { name: name.clone(), ..ResourceReference::default() };
+            if let Some(Ok(certificate)) = self.certificates.of_servers.get(secret)
+                && !certificates.contains(&reference)
             {
                 // Another Gateway or listener may have added the certificate.
-                let _ = self.entries.add(Kind::InlineCertificate, &name, &secret_source(secret), fields.clone());
-                references.push(reference);
+                let _ = self.entries.add_document(&name, &secret_source(secret), certificate);
+                certificates.push(reference);
             }
         }
 
-        let mut tls = json!({"Certificates": references});
-        let roots = of.first().map_or("", |listener| &listener.client_roots);
-        // Older servers refuse these fields even if they are empty.
-        for (field, value) in [("ServerName", server_name), ("ClientCACertificates", roots)] {
-            if !value.is_empty() {
-                tls[field] = json!(value);
-            }
-        }
+        let terms = of.first().map(|listener| listener.terms.clone()).unwrap_or_default();
+        let mut listener = ApiGatewayListener {
+            name: self.section(server_name),
+            port: self.number,
+            protocol: protocol.to_owned(),
+            tls: ApiGatewayTls { certificates, server_name: server_name.to_owned(), ..terms },
+            source_ranges: self.policy.sources.ranges(),
+            ..ApiGatewayListener::default()
+        };
 
-        let mut listener =
-            json!({"Name": self.section(server_name), "Port": self.number, "Protocol": protocol, "TLS": tls});
-        if let Some(ranges) = self.policy.sources.ranges() {
-            listener["SourceRanges"] = weft_codec::json::value(&ranges);
-        }
-        if let Some(jwt) = &self.policy.jwt {
-            if protocol == "http" {
-                listener["Override"]["JWT"] = weft_codec::json::value(jwt);
-            } else {
-                // A connection cannot carry a token.
-                listener["SourceRanges"] = weft_codec::json::value(&SourceRanges::nobody());
-            }
-        }
-        if self.policy.has_grpc_web && protocol == "http" {
-            listener["GRPCWeb"] = json!(true);
+        if protocol == "http" {
+            listener.overrides = self.policy.jwt.clone().map(|jwt| ApiGatewayPolicy { jwt: Some(jwt) });
+            listener.grpc_web = self.policy.has_grpc_web;
+        } else if self.policy.jwt.is_some() || !self.guards.is_empty() {
+            // A connection has neither a token nor requests to ask about.
+            listener.source_ranges = Some(SourceRanges::nobody());
         }
         listener
     }
+}
+
+/// The terms of the listener for clients without a server name: the default ones if one of these listeners has them, and
+/// otherwise those of the first.
+pub(super) fn common_terms<'a>(listeners: impl Iterator<Item = &'a Listener>) -> ApiGatewayTls {
+    let terms = listeners.map(|listener| &listener.terms);
+    terms.min_by_key(|terms| **terms != ApiGatewayTls::default()).cloned().unwrap_or_default()
 }
 
 /// The part of a name that stands for a server name.
@@ -272,13 +315,13 @@ fn ordered((listener, routes): Attached<'_>) -> impl Iterator<Item = Compiled> {
 }
 
 fn not_found(host: &str) -> Compiled {
-    let route = respond(json!({"PathPrefix": "/"}), 404);
+    let route = respond(prefix("/"), 404);
     for_host(Compiled { route, ..Compiled::default() }, host)
 }
 
 fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
     if !host.is_empty() {
-        compiled.route["Match"]["HTTP"]["Hosts"] = json!([host]);
+        criteria_of(&mut compiled.route).hosts = vec![host.to_owned()];
         host.clone_into(&mut compiled.host);
     }
     compiled
@@ -286,11 +329,13 @@ fn for_host(mut compiled: Compiled, host: &str) -> Compiled {
 
 /// A redirect to another host without a scheme has the scheme of the listener, and by default also its port.
 fn with_port(mut compiled: Compiled, listener: &Listener) -> Compiled {
-    let RouteFields { redirect, .. } = lenient::decode(&compiled.route);
-    if redirect.scheme.is_none() && redirect.host.is_some() {
-        let port = redirect.port.unwrap_or(listener.port.into());
+    if let Some(redirect) = &mut compiled.route.redirect
+        && redirect.scheme.is_empty()
+        && !redirect.host.is_empty()
+    {
+        let port = if redirect.port == 0 { listener.port } else { redirect.port };
         let is_usual = port == usual_port(&listener.protocol.to_string());
-        compiled.route["Redirect"]["Port"] = if is_usual { Value::Null } else { json!(port) };
+        redirect.port = if is_usual { 0 } else { port };
     }
     compiled
 }
@@ -299,26 +344,26 @@ fn with_port(mut compiled: Compiled, listener: &Listener) -> Compiled {
 struct RouteGroup {
     /// `None` if no route in the group requires a protocol.
     protocol: Option<String>,
-    sources: SourceRule,
+    admission: Admission,
     body_limit: Option<u64>,
-    /// The host of all routes, if some of its requests have address lists.
+    /// The host of all routes, if some of its requests are restricted.
     host: Option<String>,
-    routes: Vec<Value>,
+    routes: Vec<Route>,
 }
 
-/// Splits routes wherever their protocol, address lists or body limit change, because a router has one of each.
+/// Splits routes wherever their protocol, admission or body limit change, because a router has one of each.
 ///
-/// The gateway refuses ambiguous paths in a group that shares a host with address lists, so such a host has groups of its own.
+/// The gateway refuses ambiguous paths in a group that shares a host with restricted routes, so such a host has groups of its own.
 fn grouped(routes: Vec<Compiled>) -> Vec<RouteGroup> {
     let restricted: BTreeSet<_> =
-        routes.iter().filter(|route| !route.sources.is_open()).map(|route| route.host.clone()).collect();
+        routes.iter().filter(|route| !route.admission.is_open()).map(|route| route.host.clone()).collect();
 
     let mut groups = Vec::<RouteGroup>::new();
-    for Compiled { route, protocol, sources, body_limit, host, .. } in routes {
+    for Compiled { route, protocol, admission, body_limit, host, .. } in routes {
         let is_restricted = restricted.iter().any(|other| intersection(&host, other).is_some());
         let host = is_restricted.then_some(host);
         if let Some(group) = groups.last_mut()
-            && group.sources == sources
+            && group.admission == admission
             && group.host == host
             && (group.protocol.is_none()
                 || protocol.is_none()
@@ -330,7 +375,7 @@ fn grouped(routes: Vec<Compiled>) -> Vec<RouteGroup> {
             }
             group.routes.push(route);
         } else {
-            groups.push(RouteGroup { protocol, sources, body_limit, host, routes: vec![route] });
+            groups.push(RouteGroup { protocol, admission, body_limit, host, routes: vec![route] });
         }
     }
     groups

@@ -9,8 +9,9 @@ use super::{Reference, split_by_controller, status_list};
 use crate::cluster::Cluster;
 use crate::config::conditions::{Conditions, Fault};
 use crate::config::{Update, WriteResults};
+use crate::kubernetes::Key;
 use crate::kubernetes::Resource;
-use crate::kubernetes::api::{ObjectRef, RouteObject};
+use crate::kubernetes::api::{ObjectRef, RouteObject, RouteRule};
 use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE};
 use crate::kubernetes::watch::Table;
 use crate::names::GATEWAY_CONTROLLER;
@@ -34,6 +35,8 @@ pub(super) struct Attachment {
     pub(super) unresolved: Option<Fault>,
     /// Why one of several rules has no effect.
     pub(super) invalid_rule: Option<Fault>,
+    /// The services with sidecars that the parent calls for the route.
+    pub(super) called: std::collections::BTreeSet<String>,
 }
 
 impl Attachment {
@@ -57,6 +60,15 @@ impl Route {
         let mut routes: Vec<_> = [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE].into_iter().flat_map(of_kind).collect();
         routes.sort_by_cached_key(|route| route.object.age());
         routes
+    }
+
+    /// A route that exists only in the plan, with the rights of the object `key`.
+    pub(super) fn standing_for(resource: Resource, key: &Key, rules: Vec<RouteRule>) -> Self {
+        let mut object = RouteObject::default();
+        object.metadata.name = Some(key.name.clone());
+        object.metadata.namespace = Some(key.namespace.clone());
+        object.spec.rules = rules;
+        Self { resource, object: Arc::new(object), parents: BTreeMap::new() }
     }
 
     /// Whether the route is for requests, and not for connections.

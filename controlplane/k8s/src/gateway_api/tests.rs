@@ -4,16 +4,19 @@
 //! request is `METHOD URL [HEADER=VALUE…] [sni=NAME | from SERVICE]`: without `from`, it goes to the Gateway `edge`, or to
 //! that of the IngressClass `weft`. The status of an Ingress is its problems.
 
+mod ingress_nginx;
+
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{Action, Criteria, Respond, Route, Routing, decide};
-use weft_model::config_entry::{ApiGateway, Kind, SourceRanges, TcpRoute, source_network};
+use weft_model::config_entry::{ApiGateway, Kind, SourceRanges, Split, TcpRoute, source_network};
 use weft_state::StateView;
 
 use super::Certificates;
+use super::certificates::Needed;
 use super::hostnames::{covers, specificity};
 use crate::config::Update;
 use crate::config::tests::{Planned, namespace, outcomes, service};
@@ -71,19 +74,24 @@ fn certificates() -> Certificates {
     let secret = |key: &str| {
         let [chain, key] = [cert.pem().as_str(), key]
             .map(|pem| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem));
-        super::listeners::certificate(&object(&json!({"data": {"tls.crt": chain, "tls.key": key}}).to_string()))
+        object(&json!({"data": {"tls.crt": chain, "tls.key": key, "ca.crt": chain}}).to_string())
     };
     let valid = secret(&signing_key.serialize_pem());
     let other_key = secret(&rcgen::KeyPair::generate().unwrap().serialize_pem());
     let saved = format!("\u{feff}{}", cert.pem().replace('\n', "\r\n"));
     let authority = crate::kubernetes::Object { data: [("ca.crt".to_owned(), saved)].into(), ..Default::default() };
-    [
-        ((SECRET, Key::new("shop", "site")), valid.clone()),
-        ((SECRET, Key::new("other", "site")), valid),
-        ((SECRET, Key::new("shop", "broken")), other_key),
-        ((CONFIG_MAP, Key::new("shop", "ca")), super::authorities::read(&authority)),
-    ]
-    .into()
+
+    let mut certificates = Certificates::new();
+    for (resource, namespace, name, is_authority, object) in [
+        (SECRET, "shop", "site", false, &valid),
+        (SECRET, "other", "site", false, &valid),
+        (SECRET, "shop", "broken", false, &other_key),
+        (SECRET, "shop", "clients", true, &valid),
+        (CONFIG_MAP, "shop", "ca", true, &authority),
+    ] {
+        certificates.add(Needed { resource, key: Key::new(namespace, name), is_authority }, Ok(object));
+    }
+    certificates
 }
 
 /// The reasons of all conditions that are not as usual, by parent or listener; `ok` if there are none.
@@ -150,10 +158,34 @@ fn of_gateway(planned: &Planned, request: &Request, server_name: &str) -> Option
     if is_ambiguous || !lists.all(|ranges| admits(&ranges, request)) {
         return Some("403".to_owned());
     }
-    if let Some(bytes) = group.and_then(|group| group.body_limit) {
-        return Some(format!("{} up to {bytes}", with_faults(routing.routes, request)));
+
+    let mut remarks = Vec::new();
+    if let Action::Forward(forward) = &taken.action {
+        remarks.extend(forward.hash.first().map(|policy| format!("by {:?}", policy.hashed)));
+        if forward.legs.iter().any(|leg| leg.target.service.as_str().contains("_tls-")) {
+            return Some("TLS".to_owned());
+        }
     }
-    Some(with_faults(routing.routes, request))
+    if let Some(group) = group {
+        remarks.extend(group.body_limit.map(|bytes| format!("up to {bytes}")));
+        remarks.extend(
+            group
+                .client_limit
+                .iter()
+                .map(|limit| format!("{}/{}s+{}", limit.requests, limit.period_seconds, limit.burst)),
+        );
+        remarks.extend(group.authorizer.as_ref().map(|authorizer| {
+            let check =
+                authorizer.http.as_ref().map(|check| format!("{}{} {}", check.host, check.path, check.sign_in_url));
+            format!("after {} {}", authorizer.cluster.target.service, check.as_deref().unwrap_or("gRPC").trim_end())
+        }));
+    }
+    let tls = &listener.tls;
+    if gateway.name() == "weft-ingress" && !tls.client_ca_certificates.is_empty() {
+        remarks.push("with a certificate".to_owned());
+    }
+    remarks.extend([tls.min_version.clone(), tls.cipher_suites.join(",")].into_iter().filter(|text| !text.is_empty()));
+    Some([vec![with_faults(routing.routes.clone(), request)], remarks].concat().join(" "))
 }
 
 /// Whether the address in the request's header `client` passes the lists.
@@ -255,6 +287,11 @@ fn ingresses_are_served_or_fail_closed() {
 }
 
 #[test]
+fn policies_of_routes_apply_or_fail_closed() {
+    check(include_str!("../../testdata/routes/route_policies.yaml"));
+}
+
+#[test]
 fn a_class_has_its_features_and_a_finalizer_while_it_is_used() {
     let gateway = documents("{kind: Gateway, metadata: {name: edge, namespace: shop}, spec: {gatewayClassName: weft}}");
     for (gateways, finalizers) in [(gateway, 1), (Vec::new(), 0)] {
@@ -271,20 +308,16 @@ fn a_redirect_has_the_response_headers_of_its_rule() {
     let rule = "filters: [{type: RequestRedirect}, {type: ResponseHeaderModifier, responseHeaderModifier:
         {set: [{name: A, value: b}], add: [{name: a, value: c}, {name: d, value: e}]}}]";
     let redirect = super::rule::Filters::of_rule(&lenient::decode(&documents(rule)[0])).unwrap().redirect.unwrap();
-    assert_eq!(redirect["Headers"], json!({"a": "b,c", "d": "e"}));
+    assert_eq!(json!(redirect.headers), json!({"a": "b,c", "d": "e"}));
 }
 
 #[test]
 fn timeouts_retries_and_headers_become_fields_of_the_destination() {
-    let fields = |rule: &str| {
-        Value::from(super::rule::Filters::of_rule(&lenient::decode(&documents(rule)[0])).unwrap().destination)
-    };
+    let fields =
+        |rule: &str| json!(super::rule::Filters::of_rule(&lenient::decode(&documents(rule)[0])).unwrap().destination);
     assert_eq!(fields("timeouts: {request: 2s}"), json!({"RequestTimeout": "2s"}));
     assert_eq!(fields("timeouts: {request: 0s}"), json!({"NoTimeout": true}));
-    assert_eq!(
-        fields("timeouts: {request: 0s, backendRequest: 1s}"),
-        json!({"NoTimeout": false, "RequestTimeout": "1s"})
-    );
+    assert_eq!(fields("timeouts: {request: 0s, backendRequest: 1s}"), json!({"RequestTimeout": "1s"}));
     assert_eq!(
         fields("{timeouts: {request: 9s, backendRequest: 1s}, retry: {attempts: 3, codes: [503], backoff: 10ms}}"),
         json!({"RequestTimeout": "9s", "PerTryTimeout": "1s", "NumRetries": 3, "RetryOnStatusCodes": [503], "RetryOnConnectFailure": true, "RetryBackOff": {"Base": "10ms"}})
@@ -300,12 +333,14 @@ fn timeouts_retries_and_headers_become_fields_of_the_destination() {
 #[test]
 fn the_weights_of_a_splitter_add_up() {
     for weights in [&[1.0, 1.0, 1.0][..], &[0.0, 7.0], &[1.0, 1e6, 3.0, 999.0], &[1.0; 16]] {
-        let target = |number: usize| format!("s{number}");
-        let mut fields = super::backends::splitter(weights.iter().enumerate().map(|(number, weight)| {
-            super::backends::Share { target: target(number), weight: *weight, fields: serde_json::Map::new() }
-        }));
-        fields["Name"] = json!("split");
-        crate::config::kinds::checked(Kind::ServiceSplitter, fields.as_object().unwrap().clone()).unwrap();
+        let split = |(number, weight): (usize, &f64)| Split {
+            service: format!("s{number}"),
+            weight: *weight,
+            ..Split::default()
+        };
+        let mut splitter = super::backends::splitter(weights.iter().enumerate().map(split).collect());
+        splitter.name = "split".to_owned();
+        crate::config::kinds::check(&splitter.into()).unwrap();
     }
 }
 

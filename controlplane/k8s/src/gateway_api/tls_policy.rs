@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
-use weft_model::config_entry::Kind;
+use serde_json::json;
+use weft_model::config_entry::{TcpRouteService, TlsBackend};
 
 use super::authorities::Validation;
+use super::certificates::Certificates;
 use super::gateway::PlannedGateway;
-use super::listeners::Certificates;
+use super::listeners::check_gateway;
+use super::rule::{Connection, stored_bytes};
 use super::{Planner, Reference, connections, split_by_controller, status_list};
 use crate::cluster::Cluster;
 use crate::config::conditions::{Conditions, Fault};
-use crate::config::kinds::checked;
 use crate::config::resources::source;
 use crate::config::{Update, WriteResults};
 use crate::kubernetes::api::{BackendTlsPolicy, BackendTlsPolicySpec, Service, SubjectAltNameType};
@@ -32,16 +33,10 @@ pub(super) struct TlsPolicies {
     backends: BTreeMap<String, Vec<TlsBackend>>,
 }
 
-struct TlsBackend {
-    name: String,
-    fields: Value,
-    bytes: usize,
-}
-
 struct Policy {
     object: Arc<BackendTlsPolicy>,
-    /// The fields of a backend, without its name and its services.
-    fields: Result<Value, Fault>,
+    /// The backend, without its name and its services.
+    fields: Result<TlsBackend, Fault>,
     unresolved: Option<Fault>,
     /// The sources of the Gateways that use a target, each with the reason why the policy does not apply there.
     ancestors: BTreeMap<String, Option<Fault>>,
@@ -57,20 +52,28 @@ pub(super) fn validation(policy: &BackendTlsPolicy) -> Validation<'_> {
 }
 
 /// Applies the BackendTLSPolicy of a Service's port: adds a TLS backend to the Gateway `source`, and returns its name.
-/// Returns `None` if the port has no policy, and fails if the policy is invalid or the backend exceeds the size limit.
+/// Returns `None` if the port needs no TLS, and fails if the policy is invalid or the backend exceeds the size limit.
 pub(super) fn backend(
     planner: &mut Planner<'_, '_, '_>,
-    service: &Service,
-    port: u16,
+    (service, port): (&Service, u16),
+    connection: &Connection,
     protocol: &str,
     source: &str,
 ) -> Result<Option<String>, Fault> {
-    let Some(mut fields) = planner.policies.choose(service, port, source).transpose()? else { return Ok(None) };
+    let mut backend = match planner.policies.choose(service, port, source).transpose()? {
+        Some(backend) => backend,
+        None if connection.has_tls => {
+            let sni = format!("{}.{}.svc", service.name(), service.namespace());
+            TlsBackend { sni, insecure_skip_verify: true, ..TlsBackend::default() }
+        }
+        None => return Ok(None),
+    };
+
     let owner = planner.settings.owner();
     let digest = names::digest(&format!("{source} {protocol}"), 12);
     let name = format!("{owner}_{}_{}_tls-{port}_{digest}", service.namespace(), service.name());
-    fields["Name"] = json!(name);
-    fields["Services"] = json!([{"Name": connections::backend(planner, service, port)?}]);
+    backend.name.clone_from(&name);
+    backend.services = vec![TcpRouteService { name: connections::backend(planner, service, port)?, weight: 0 }];
 
     // Another route of the Gateway may have added the backend.
     let backends = planner.policies.backends.entry(source.to_owned()).or_default();
@@ -78,13 +81,12 @@ pub(super) fn backend(
         return Ok(Some(name));
     }
 
-    let bytes = fields.to_string().len();
     let unsupported = Fault::with("UnsupportedValue");
-    if backends.iter().map(|backend| backend.bytes).sum::<usize>() + bytes > BYTES_MAX {
+    if stored_bytes(backends) + stored_bytes(&backend) > BYTES_MAX {
         return Err(unsupported(format!("the CA certificates of a Gateway's backends may take {BYTES_MAX} bytes")));
     }
-    planner.entries.add(Kind::ServiceDefaults, &name, source, json!({"Protocol": protocol})).map_err(unsupported)?;
-    backends.push(TlsBackend { name: name.clone(), fields, bytes });
+    planner.entries.add_protocol(&name, protocol, source).map_err(unsupported)?;
+    backends.push(backend);
     Ok(Some(name))
 }
 
@@ -102,9 +104,9 @@ impl TlsPolicies {
 
     /// The fields of the oldest policy for a port, else of the oldest one for its whole Service. All policies for the
     /// Service get the Gateway `source` as an ancestor, with the reason if they do not apply.
-    fn choose(&mut self, service: &Service, port: u16, source: &str) -> Option<Result<Value, Fault>> {
+    fn choose(&mut self, service: &Service, port: u16, source: &str) -> Option<Result<TlsBackend, Fault>> {
         // The name and the fields of the oldest policy for each port name. `None` stands for the whole Service.
-        let mut winners = BTreeMap::<Option<&str>, (&str, &Result<Value, Fault>)>::new();
+        let mut winners = BTreeMap::<Option<&str>, (&str, &Result<TlsBackend, Fault>)>::new();
         for Policy { object, fields, ancestors, .. } in &mut self.all {
             let object = &**object;
             let fields = &*fields;
@@ -137,8 +139,8 @@ impl TlsPolicies {
         Some(fields.clone().map_err(invalid))
     }
 
-    pub(super) fn of_gateway(&self, source: &str) -> Vec<Value> {
-        self.backends.get(source).into_iter().flatten().map(|backend| backend.fields.clone()).collect()
+    pub(super) fn of_gateway(&self, source: &str) -> Vec<TlsBackend> {
+        self.backends.get(source).cloned().unwrap_or_default()
     }
 
     pub(super) fn updates(&self, gateways: &[PlannedGateway], results: &WriteResults<'_>) -> Vec<Update> {
@@ -147,7 +149,7 @@ impl TlsPolicies {
 }
 
 /// Checks the fields as the servers will, so that a fault in them does not stop the other routes of a Gateway.
-fn fields(spec: &BackendTlsPolicySpec, pem: Result<String, Fault>) -> Result<Value, Fault> {
+fn fields(spec: &BackendTlsPolicySpec, pem: Result<String, Fault>) -> Result<TlsBackend, Fault> {
     if !spec.options.is_empty() {
         return Err(Fault::new("Invalid", "options is not supported: remove it"));
     }
@@ -156,20 +158,19 @@ fn fields(spec: &BackendTlsPolicySpec, pem: Result<String, Fault>) -> Result<Val
         return Err(Fault::new("Invalid", "wellKnownCACertificates is not supported: use caCertificateRefs"));
     }
 
-    let names: Vec<_> = validation
-        .subject_alt_names
-        .iter()
-        .map(|name| if name.kind == SubjectAltNameType::Uri { &name.uri } else { &name.hostname })
-        .collect();
-    let fields = json!({
-        "Name": "requests", "Services": [{"Name": "connections"}], "SNI": validation.hostname, "CACertificates": pem?,
-        "SubjectAltNames": names,
-    });
+    let names = validation.subject_alt_names.iter();
+    let names = names.map(|name| if name.kind == SubjectAltNameType::Uri { &name.uri } else { &name.hostname });
+    let backend = TlsBackend {
+        name: "requests".to_owned(),
+        services: vec![TcpRouteService { name: "connections".to_owned(), weight: 0 }],
+        sni: validation.hostname.clone().unwrap_or_default(),
+        ca_certificates: pem?,
+        subject_alt_names: names.map(|name| name.clone().unwrap_or_default()).collect(),
+        insecure_skip_verify: false,
+    };
 
-    let listeners = json!([{"Name": "http", "Port": 80, "Protocol": "http"}]);
-    let entry = [("Name", json!("gateway")), ("Listeners", listeners), ("TLSBackends", json!([fields]))];
-    let entry = entry.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-    checked(Kind::ApiGateway, entry).map(|_| fields).map_err(Fault::with("Invalid"))
+    check_gateway(|gateway| gateway.tls_backends.push(backend.clone())).map_err(Fault::with("Invalid"))?;
+    Ok(backend)
 }
 
 impl Policy {

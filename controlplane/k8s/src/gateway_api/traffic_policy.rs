@@ -1,22 +1,25 @@
-//! TrafficPolicies: the faults, retries, address lists, JWTs and gRPC-Web for which the Gateway API has no fields. A policy either targets
-//! Gateways, or rules refer to it with an `ExtensionRef` filter.
+//! TrafficPolicies: the faults, retries, address lists, JWTs, external authorization, rate limits and gRPC-Web for which the
+//! Gateway API has no fields. A policy either targets Gateways, or rules refer to it with an `ExtensionRef` filter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Deserialize;
-use serde_json::{Map, Value, json};
-use weft_model::Faults;
-use weft_model::config_entry::{Kind, RouteFault, SourceRanges, SourceRule};
+use serde_json::{Value, json};
+use weft_model::config_entry::{
+    ApiGatewayPolicy, ClientRateLimit, Kind, RouteBackOff, RouteDestination, RouteFault, SourceRanges, SourceRule,
+};
 use weft_model::decode::{self, Flavor};
 use weft_model::intention::JwtRequirement;
+use weft_model::{Faults, GoDuration};
 
 use super::Reference;
+use super::ext_authz::ExtAuthz;
 use super::gateway::PlannedGateway;
+use super::listeners::check_gateway;
 use crate::cluster::Cluster;
 use crate::config::conditions::{Conditions, Fault};
 use crate::config::entries::Entries;
-use crate::config::kinds::checked;
 use crate::config::{Update, WriteResults};
 use crate::kubernetes::api::ObjectRef;
 use crate::kubernetes::resource::{GATEWAY, TRAFFIC_POLICY};
@@ -24,15 +27,19 @@ use crate::kubernetes::{Key, Object};
 use crate::lenient;
 use crate::settings::Settings;
 
-/// The fields of `retry`, each with its name in the destination of a route.
-pub(crate) const RETRY_FIELDS: [(&str, &str); 6] = [
-    ("numRetries", "NumRetries"),
-    ("perTryTimeout", "PerTryTimeout"),
-    ("retryOn", "RetryOn"),
-    ("retryOnStatusCodes", "RetryOnStatusCodes"),
-    ("retryMethods", "RetryMethods"),
-    ("retryBackOff", "RetryBackOff"),
-];
+/// The fields of `retry`, which are those of a route's destination. Each replaces what the rule itself says.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Retry {
+    num_retries: Option<u32>,
+    per_try_timeout: Option<GoDuration>,
+    retry_on: Option<Vec<String>>,
+    retry_on_status_codes: Option<Vec<u32>>,
+    retry_methods: Option<Vec<String>>,
+    retry_back_off: Option<Value>,
+    #[serde(skip)]
+    back_off: Option<RouteBackOff>,
+}
 
 /// The settings of a policy. They are decoded strictly, because a list that lost an item could allow too much.
 #[derive(Default, Deserialize)]
@@ -43,8 +50,11 @@ struct Spec {
     #[serde(rename = "JWT")]
     jwt: Option<JwtRequirement>,
     grpc_web: bool,
+    rate_limit: Option<ClientRateLimit>,
     #[serde(skip)]
-    retry: Option<Map<String, Value>>,
+    retry: Option<Retry>,
+    #[serde(skip)]
+    ext_authz: Option<ExtAuthz>,
 }
 
 /// The targets count even if the settings are invalid.
@@ -66,8 +76,9 @@ struct Policy {
 #[derive(Default)]
 pub(super) struct Combined {
     pub(super) fault: Option<RouteFault>,
-    /// Fields of the destination of a route.
-    pub(super) retry: Option<Map<String, Value>>,
+    pub(super) retry: Option<Retry>,
+    pub(super) ext_authz: Vec<ExtAuthz>,
+    pub(super) rate_limit: Option<ClientRateLimit>,
     pub(super) sources: SourceRule,
     pub(super) jwt: Option<JwtRequirement>,
     pub(super) has_grpc_web: bool,
@@ -86,8 +97,11 @@ fn read(object: &Object) -> Result<Spec, String> {
     let mut fields = object.spec.as_object().cloned().unwrap_or_default();
     fields.shift_remove("targetRefs");
     let retry = fields.shift_remove("retry");
+    let ext_authz = fields.shift_remove("extAuthz");
     let mut spec: Spec = decode::from_value(fields.into(), Flavor::File).map_err(|error| format!("spec: {error}"))?;
     spec.retry = retry.as_ref().map(read_retry).transpose().map_err(|why| format!("spec.retry: {why}"))?;
+    let ext_authz = ext_authz.as_ref().map(weft_codec::json::from_value).transpose();
+    spec.ext_authz = ext_authz.map_err(|error| format!("spec.extAuthz: {error}"))?;
 
     let mut faults = Faults::default();
     for (position, target) in target_refs.iter().enumerate() {
@@ -108,6 +122,17 @@ fn read(object: &Object) -> Result<Spec, String> {
     if retry.is_some() && !target_refs.is_empty() {
         faults.add("spec.retry", "applies to the rules of routes, and cannot be combined with targetRefs");
     }
+    if let Some(ext_authz) = &spec.ext_authz {
+        ext_authz.validate("spec.extAuthz", !target_refs.is_empty(), &mut faults);
+    }
+    if let Some(limit) = &mut spec.rate_limit {
+        limit.validate("spec.rateLimit", &mut faults);
+        limit.name =
+            format!("{}/{}", object.namespace(), if limit.name.is_empty() { object.name() } else { &limit.name });
+        if !target_refs.is_empty() {
+            faults.add("spec.rateLimit", "applies to the rules of routes, and cannot be combined with targetRefs");
+        }
+    }
     if spec.grpc_web && target_refs.is_empty() {
         faults.add("spec.grpcWeb", "needs a Gateway in targetRefs");
     }
@@ -121,23 +146,40 @@ fn read(object: &Object) -> Result<Spec, String> {
     }
 
     // The API server drops a misspelled field.
-    let restricts = spec.source_ranges.is_some() || spec.jwt.is_some();
+    let restricts =
+        spec.source_ranges.is_some() || spec.jwt.is_some() || spec.ext_authz.is_some() || spec.rate_limit.is_some();
     if spec.fault.is_none() && retry.is_none() && !restricts && object.spec.get("grpcWeb").is_none() {
-        faults.add("spec", "needs fault, retry, sourceRanges, jwt or grpcWeb");
+        faults.add("spec", "needs fault, retry, sourceRanges, jwt, extAuthz, rateLimit or grpcWeb");
     }
     faults.into_result().map(|()| spec).map_err(in_one_line)
 }
 
-fn read_retry(given: &Value) -> Result<Map<String, Value>, String> {
-    let mut fields = Map::new();
-    for (name, value) in given.as_object().ok_or("expected an object")? {
-        let known = RETRY_FIELDS.iter().find(|(known, _)| known == name);
-        let (_, field) = known.ok_or_else(|| format!("{name} is not a known key"))?;
-        fields.insert((*field).to_owned(), value.clone());
-    }
+fn read_retry(given: &Value) -> Result<Retry, String> {
+    let mut retry: Retry = weft_codec::json::from_value(given).map_err(|error| error.to_string())?;
+    let back_off = retry.retry_back_off.take().map(|given| decode::from_value(given, Flavor::File));
+    retry.back_off = back_off.transpose().map_err(|error| format!("retryBackOff: {error}"))?;
 
-    super::rule::check(std::iter::once(json!({"Destination": fields})))?;
-    Ok(fields)
+    let mut destination = RouteDestination::default();
+    retry.clone().replace_in(&mut destination);
+    super::rule::check([super::rule::leading_to(destination)])?;
+    Ok(retry)
+}
+
+impl Retry {
+    pub(super) fn replace_in(self, to: &mut RouteDestination) {
+        fn replace<T>(field: &mut T, value: Option<T>) {
+            if let Some(value) = value {
+                *field = value;
+            }
+        }
+
+        replace(&mut to.num_retries, self.num_retries);
+        replace(&mut to.per_try_timeout, self.per_try_timeout);
+        replace(&mut to.retry_on, self.retry_on);
+        replace(&mut to.retry_on_status_codes, self.retry_on_status_codes);
+        replace(&mut to.retry_methods, self.retry_methods);
+        to.retry_back_off = self.back_off.or(to.retry_back_off);
+    }
 }
 
 /// Checks a requirement as the servers will, because a refused entry would leave the Gateway open.
@@ -147,10 +189,7 @@ fn check_jwt(jwt: &JwtRequirement) -> Result<(), String> {
         return Err("needs at least one provider".to_owned());
     }
 
-    let policy = json!({"JWT": weft_codec::json::value(jwt)});
-    let listeners = json!([{"Name": "http", "Port": 80, "Protocol": "http", "Override": policy}]);
-    let fields = [("Name".to_owned(), json!("gateway")), ("Listeners".to_owned(), listeners)];
-    checked(Kind::ApiGateway, fields.into_iter().collect()).map(drop)
+    check_gateway(|gateway| gateway.listeners[0].overrides = Some(ApiGatewayPolicy { jwt: Some(jwt.clone()) }))
 }
 
 fn with_known_providers(spec: Spec, entries: &Entries<'_>) -> Result<Spec, String> {
@@ -204,6 +243,11 @@ impl TrafficPolicies {
             if spec.jwt.is_some() && combined.jwt.is_some() {
                 return Err(format!("the TrafficPolicy {key} and another one both have jwt: merge them"));
             }
+            if spec.rate_limit.is_some() && combined.rate_limit.is_some() {
+                return Err(format!("the TrafficPolicy {key} and another one both have rateLimit: keep one"));
+            }
+            combined.rate_limit = combined.rate_limit.or_else(|| spec.rate_limit.clone());
+            combined.ext_authz.extend(spec.ext_authz.clone());
             combined.jwt = combined.jwt.or_else(|| spec.jwt.clone());
             combined.fault = combined.fault.or_else(|| spec.fault.clone());
             combined.retry = combined.retry.or_else(|| spec.retry.clone());

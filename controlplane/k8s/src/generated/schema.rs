@@ -49,7 +49,7 @@ pub(super) fn of_traffic_policy() -> Value {
     let destination = structural(&SCHEMAS["RouteDestination"]);
     let mut retry =
         json!({"type": "object", "description": "Retries, with the fields of a ServiceRouter's destination."});
-    for (name, _) in crate::gateway_api::traffic_policy::RETRY_FIELDS {
+    for name in ["numRetries", "perTryTimeout", "retryOn", "retryOnStatusCodes", "retryMethods", "retryBackOff"] {
         retry["properties"][name] = destination["properties"][name].clone();
     }
 
@@ -64,9 +64,41 @@ pub(super) fn of_traffic_policy() -> Value {
             "retry": retry,
             "sourceRanges": structural(&SCHEMAS["SourceRanges"]),
             "jwt": structural(&SCHEMAS["JwtRequirement"]),
+            "extAuthz": of_ext_authz(),
+            "rateLimit": structural(&SCHEMAS["ClientRateLimit"]),
             "grpcWeb": {"type": "boolean", "description": "Translates gRPC-Web for backends with the protocol grpc or http2."},
         },
     })
+}
+
+fn of_ext_authz() -> Value {
+    let string = json!({"type": "string"});
+    let mut rule = json!({"type": "object"});
+    for name in ["hosts", "notHosts", "paths", "notPaths", "methods", "notMethods", "withoutHeaders"] {
+        rule["properties"][name] = json!({"type": "array", "items": string});
+    }
+
+    let mut schema = structural(&SCHEMAS["RouteAuthorization"]);
+    let fields = schema["properties"].as_object_mut().unwrap();
+    fields.shift_remove("service");
+    fields.extend([
+        (
+            "backendRef".to_owned(),
+            json!({
+                "type": "object", "required": ["name"], "description": "The Service that decides.",
+                "properties": {"name": string, "namespace": string, "port": {"type": "integer"}},
+            }),
+        ),
+        ("grpc".to_owned(), json!({"type": "boolean", "description": "Sends Envoy's gRPC checks."})),
+        (
+            "rules".to_owned(),
+            json!({
+                "type": "array", "items": rule,
+                "description": "With targetRefs: checks only the requests for which all fields of one rule hold.",
+            }),
+        ),
+    ]);
+    schema
 }
 
 /// A schema in the form that Kubernetes requires: without references, and with one type for each value.

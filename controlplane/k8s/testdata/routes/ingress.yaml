@@ -111,7 +111,7 @@ objects:
     spec: {ingressClassName: weft, tls: [{hosts: [d.test]}], rules: [{host: d.test}]}
 status:
   "site": ''
-  "unnamed": 'the host "d.test" has no HTTPS: spec.tls needs a secretName, because weft has no default certificate'
+  "unnamed": 'the host "d.test" has no HTTPS: spec.tls needs a secretName, unless the chart sets ingress.defaultCertificate'
   "waiting": 'the host "b.test" has no HTTPS: the Secret shop/absent does not exist'
 requests:
   "GET a.test/x": '308 https://a.test:0'
@@ -188,7 +188,7 @@ objects:
   - kind: Ingress
     name: certified
     annotations:
-      nginx.ingress.kubernetes.io/auth-tls-secret: "shop/ca"
+      nginx.ingress.kubernetes.io/auth-tls-match-cn: "CN=ann"
     spec:
       ingressClassName: weft
       rules:
@@ -221,7 +221,7 @@ objects:
               - {path: "/(?!a)", pathType: ImplementationSpecific, backend: {service: {name: cart, port: {name: http}}}}
 status:
   "rewritten": ''
-  "login": 'requests get status 500: the annotation nginx.ingress.kubernetes.io/auth-type is not supported'
+  "login": 'requests get status 500: the annotation nginx.ingress.kubernetes.io/auth-type is not supported: remove it if the application can do without it'
   "open": 'all requests for the host "b.test" get status 500: the Ingress shop/certified may restrict the whole host'
 requests:
   "GET a.test/x": 'web /new/x'
@@ -302,7 +302,7 @@ entries:
   - {Kind: service-defaults, Name: k8s_dc1_weft_host-d1b4a3e9d3450e17b0e3d975, Meta: {weft-k8s-cluster: k8s_dc1, weft-k8s-source: the Ingresses of other}}
 status:
   "first": ''
-  "below": 'the host "x.b.test" is not served: it belongs to the namespace shop'
+  "below": 'the host "x.b.test" is not served: it belongs to the namespace shop: move the Ingress there, or use HTTPRoutes'
 requests:
   "GET a.test/x": 'web'
   "GET x.b.test/": 'web'

@@ -3856,6 +3856,113 @@ spec:
                             description: The value that the claim at a path in a JWT must have.
                       description: A `jwt-provider`, with claims that its JWTs must contain.
                 description: Requests need a valid JWT of one of these providers.
+              extAuthz:
+                type: object
+                properties:
+                  timeout:
+                    x-kubernetes-preserve-unknown-fields: true
+                    description: How long the service may take; by default 5s.
+                  path:
+                    type: string
+                    description: "Turns on forward authentication: the service gets a GET request for this path, and any status from 200 to 299 allows. Without it, the service gets the method and the path of the client, and only status 200 allows."
+                  pathPrefix:
+                    type: string
+                    description: The text before the client's path, if `Path` is not set.
+                  host:
+                    type: string
+                    description: The host that the service receives; by default that of the client's request.
+                  signInURL:
+                    type: string
+                    description: The URL to which clients are redirected if the service answers with status 401.
+                  headers:
+                    type: array
+                    items:
+                      type: string
+                    description: >-
+                      The headers of an approval that the application receives instead of the
+                      client's own. A name may end with `*`.
+                  clientHeaders:
+                    type: array
+                    items:
+                      type: string
+                    description: >-
+                      The headers of an approval that are added to the response, such as
+                      `set-cookie`. A name may end with `*`.
+                  backendRef:
+                    type: object
+                    required:
+                    - name
+                    description: The Service that decides.
+                    properties:
+                      name:
+                        type: string
+                      namespace:
+                        type: string
+                      port:
+                        type: integer
+                  grpc:
+                    type: boolean
+                    description: Sends Envoy's gRPC checks.
+                  rules:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        hosts:
+                          type: array
+                          items:
+                            type: string
+                        notHosts:
+                          type: array
+                          items:
+                            type: string
+                        paths:
+                          type: array
+                          items:
+                            type: string
+                        notPaths:
+                          type: array
+                          items:
+                            type: string
+                        methods:
+                          type: array
+                          items:
+                            type: string
+                        notMethods:
+                          type: array
+                          items:
+                            type: string
+                        withoutHeaders:
+                          type: array
+                          items:
+                            type: string
+                    description: "With targetRefs: checks only the requests for which all fields of one rule hold."
+                description: >-
+                  A service that decides about each request of a rule. While it does not respond,
+                  requests get status 503.
+              rateLimit:
+                type: object
+                properties:
+                  name:
+                    type: string
+                    description: >-
+                      Equal limits with the same name count requests together; by default the name of
+                      the route.
+                  requestsPerSecond:
+                    type: integer
+                    minimum: 0
+                    description: The sustained rate in a second.
+                  requestsPerMinute:
+                    type: integer
+                    minimum: 0
+                    description: The sustained rate in a minute, instead of `RequestsPerSecond`.
+                  requestsMaxBurst:
+                    type: integer
+                    minimum: 0
+                    description: The number of requests that are accepted after a pause; by default the rate.
+                description: >-
+                  A limit on the requests of each client address. Each instance of the gateway
+                  counts for itself.
               grpcWeb:
                 type: boolean
                 description: Translates gRPC-Web for backends with the protocol grpc or http2.

@@ -10,8 +10,9 @@ mod standbys;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
-use weft_model::config_entry::{BACKENDS_MAX, Backend, Kind};
+use weft_model::config_entry::{
+    BACKENDS_MAX, Backend, HashPolicy, Kind, LoadBalancer, LoadBalancerPolicy, ServiceResolver,
+};
 use weft_model::names::namespace::DEFAULT;
 use weft_model::settings::PROTOCOLS_FROM_PORT_NAMES;
 
@@ -358,7 +359,23 @@ impl<'a> Destinations<'a> {
         port: u16,
         protocol: &str,
     ) -> Result<String, String> {
-        let name = backend_name(&self.alias(service), protocol, port);
+        self.balanced_backend(entries, service, port, protocol, None)
+    }
+
+    /// Like [`Self::backend`]. With an `affinity`, requests with the same hash go to the same pod.
+    pub(crate) fn balanced_backend(
+        &self,
+        entries: &mut Entries<'_>,
+        service: &Service,
+        port: u16,
+        protocol: &str,
+        affinity: Option<&HashPolicy>,
+    ) -> Result<String, String> {
+        let mut name = backend_name(&self.alias(service), protocol, port);
+        if let Some(policy) = affinity {
+            name = format!("{name}_hash-{}", names::digest(&weft_codec::json::value(policy).to_string(), 8));
+        }
+
         if !entries.wanted.contains_key(&(Kind::ServiceResolver, name.clone())) {
             let mut backends = self.backends(entries, service, port, Backend::SPLITTER);
             if backends.len() > BACKENDS_MAX {
@@ -368,11 +385,22 @@ impl<'a> Destinations<'a> {
                 ));
             }
             backends.resize_with(backends.len().max(1), Backend::default);
-            let entry = json!({"Backends": backends});
+
+            let load_balancer = affinity.map(|policy| LoadBalancer {
+                policy: LoadBalancerPolicy::RingHash,
+                hash_policies: vec![policy.clone()],
+                ..LoadBalancer::default()
+            });
+            let resolver = ServiceResolver { backends, load_balancer, ..ServiceResolver::default() };
             let source = format!("the backend {}:{port}", service.key());
-            entries.add_virtual((Kind::ServiceResolver, entry), &name, protocol, &source)?;
+            entries.add_virtual_document(&name, protocol, &source, &resolver)?;
         }
         Ok(name)
+    }
+
+    /// The services with sidecars to which a port of a Service leads.
+    pub(crate) fn services_behind(&self, service: &Service, port: u16) -> Vec<String> {
+        self.members(service, port).iter().map(|member| member.port.service.to_owned()).collect()
     }
 
     /// The ports of a Service that lead to the default port of its pods; if none does, those with the target of the first.
@@ -399,8 +427,7 @@ impl<'a> Destinations<'a> {
             return Vec::new();
         }
 
-        let mut open: Vec<_> =
-            self.members(service, port).iter().map(|member| member.port.service.to_owned()).collect();
+        let mut open = self.services_behind(service, port);
         open.extend(self.without_pods(service, port).map(|backend| backend.service));
         let mut seen = BTreeSet::new();
         let mut foreign = Vec::new();

@@ -1,14 +1,16 @@
 //! The annotations of other controllers on an Ingress. Those of ingress-nginx that weft can obey become options. If another
 //! one may be a restriction, its requests fail.
 
-use serde_json::{Value, json};
-use weft_model::config_entry::{SourceRanges, SourceRule};
+use weft_model::GoDuration;
+use weft_model::config_entry::{ClientRateLimit, RouteCors, RouteRedirect, SourceRanges, SourceRule};
 
+use super::auth_url::AuthUrl;
+use super::features::{self, Clients, HostTls};
 use super::nginx::{self, Support};
+use super::values::{Invalid, NGINX, Values, list, literal, seconds, size, substitution, switch};
+use crate::gateway_api::rule::Connection;
 use crate::gateway_api::traffic_policy::check_ranges;
 use crate::kubernetes::api::Ingress;
-
-const NGINX: &str = "nginx.ingress.kubernetes.io";
 
 /// Annotations with the former prefix of ingress-nginx, which charts still ship beside the current ones.
 const FORMER: [&str; 4] = ["force-ssl-redirect", "proxy-body-size", "proxy-read-timeout", "proxy-send-timeout"];
@@ -33,17 +35,10 @@ const CONTROLLERS: [&str; 16] = [
     "contour.heptio.com",
 ];
 
-/// The annotations for CORS, each with its field and its default in ingress-nginx.
-const CORS_LISTS: [(&str, &str, &str); 4] = [
-    ("cors-allow-origin", "AllowOrigins", "*"),
-    ("cors-allow-methods", "AllowMethods", "GET,PUT,POST,DELETE,PATCH,OPTIONS"),
-    (
-        "cors-allow-headers",
-        "AllowHeaders",
-        "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization",
-    ),
-    ("cors-expose-headers", "ExposeHeaders", ""),
-];
+/// The defaults of ingress-nginx for CORS.
+const CORS_METHODS: &str = "GET,PUT,POST,DELETE,PATCH,OPTIONS";
+const CORS_HEADERS: &str =
+    "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization";
 
 /// What the annotations of an Ingress ask for.
 #[derive(Default)]
@@ -59,6 +54,11 @@ pub(super) struct Options {
     pub(super) upstream_host: Option<String>,
     pub(super) forwarded_prefix: Option<String>,
     pub(super) is_grpc: bool,
+    pub(super) connection: Connection,
+    pub(super) redirect: Option<RouteRedirect>,
+    pub(super) auth_url: Option<AuthUrl>,
+    pub(super) rate_limit: Option<ClientRateLimit>,
+    pub(super) host_tls: HostTls,
     pub(super) idle_seconds: Option<u32>,
     /// The maximum size of a request body in bytes.
     pub(super) body_limit: Option<u64>,
@@ -68,7 +68,7 @@ pub(super) struct Options {
     lists: Vec<SourceRanges>,
     /// The annotations that cannot be obeyed, each with the reason.
     pub(super) faults: Vec<String>,
-    /// The annotations that are ignored although a user may rely on them.
+    /// The annotations that are ignored, or work differently, although a user may rely on them.
     pub(super) notices: Vec<String>,
     /// Whether one of the faults may restrict more than the paths of this Ingress.
     pub(super) closes_hosts: bool,
@@ -88,7 +88,7 @@ impl Options {
             } else if key == "kubernetes.io/ingress.allow-http" {
                 switch(value).map(|is_allowed| options.forces_https |= !is_allowed)
             } else if CONTROLLERS.iter().any(|part| domain.contains(part)) {
-                Err("belongs to another controller".to_owned())
+                Err("belongs to another controller: remove it if it has no effect".to_owned())
             } else {
                 Ok(())
             };
@@ -104,7 +104,30 @@ impl Options {
         if let Some(ranges) = options.sources().ranges() {
             options.faults.extend(check_ranges(&ranges, "all annotations together: SourceRanges").err());
         }
+        options.add_features(Values(ingress));
         options
+    }
+
+    fn add_features(&mut self, values: Values<'_>) {
+        let mut faults = Vec::new();
+        let mut differences = Vec::new();
+        self.auth_url = noting(AuthUrl::read(values), &mut faults);
+        self.rate_limit = noting(features::rate_limit(values), &mut faults);
+        self.redirect = noting(features::redirect(values), &mut faults);
+
+        let host_tls = features::host_tls(values, &mut differences);
+        self.closes_hosts |= host_tls.is_err();
+        self.host_tls = noting(host_tls, &mut faults);
+
+        let ignored = |Invalid { name, why }| Invalid { name, why: format!("is ignored, because it {why}") };
+        self.connection.affinity = noting(features::affinity(values).map_err(ignored), &mut differences);
+        if self.connection.has_tls && self.connection.affinity.is_some() {
+            self.notices.push("a backend with TLS has no affinity".to_owned());
+        }
+
+        let sentence = |Invalid { name, why }| format!("the annotation {NGINX}/{name} {why}");
+        self.faults.extend(faults.into_iter().map(sentence));
+        self.notices.extend(differences.into_iter().map(sentence));
     }
 
     /// Reads one annotation of ingress-nginx. The error continues a sentence that begins with its name.
@@ -120,11 +143,14 @@ impl Options {
             "app-root" => self.app_root = Some(literal(value)?),
             "upstream-vhost" => self.upstream_host = Some(literal(value)?),
             "x-forwarded-prefix" => self.forwarded_prefix = Some(literal(value)?),
-            "backend-protocol" => match value.to_uppercase().as_str() {
-                "HTTP" => {}
-                "GRPC" => self.is_grpc = true,
-                _ => return Err("must be HTTP or GRPC: for HTTPS, replace it with a BackendTLSPolicy".to_owned()),
-            },
+            "backend-protocol" => {
+                let protocol = value.to_uppercase();
+                if !["HTTP", "HTTPS", "GRPC", "GRPCS"].contains(&protocol.as_str()) {
+                    return Err("must be HTTP, HTTPS, GRPC or GRPCS".to_owned());
+                }
+                self.is_grpc = protocol.starts_with("GRPC");
+                self.connection.has_tls = protocol.ends_with('S');
+            }
             "proxy-read-timeout" | "proxy-send-timeout" => {
                 self.idle_seconds = self.idle_seconds.max(Some(seconds(value)?))
             }
@@ -140,7 +166,6 @@ impl Options {
             "enable-cors" => self.has_cors = switch(value)?,
             "cors-allow-credentials" => self.omits_credentials = !switch(value)?,
             "cors-max-age" => self.cors_seconds = Some(seconds(value)?),
-            _ if CORS_LISTS.iter().any(|(known, ..)| *known == name) => {}
             _ => self.skip(name, value)?,
         }
         Ok(())
@@ -158,11 +183,14 @@ impl Options {
             return Ok(());
         }
         match row.support {
-            Support::Harmless => {}
+            // Those that are carried over are read together with others.
+            Support::Carried | Support::Harmless => {}
             Support::Missing => {
                 self.notices.push(format!("the annotation {NGINX}/{name} is ignored, so {}", row.effect))
             }
-            Support::Carried | Support::ClosesPaths | Support::ClosesHost => return Err("is not supported".to_owned()),
+            Support::ClosesPaths | Support::ClosesHost => {
+                return Err("is not supported: remove it if the application can do without it".to_owned());
+            }
         }
         Ok(())
     }
@@ -179,67 +207,33 @@ impl Options {
 
     /// Whether the Ingress refuses any requests.
     pub(super) fn restricts(&self) -> bool {
-        !self.faults.is_empty() || !self.sources().is_open()
+        let has_policy = self.auth_url.is_some() || self.rate_limit.is_some();
+        let needs_certificate = matches!(self.host_tls.clients, Clients::Verified { .. });
+        has_policy || needs_certificate || !self.faults.is_empty() || !self.sources().is_open()
     }
 
-    /// The `CORS` of the routes.
-    pub(super) fn cors(&self, ingress: &Ingress) -> Option<Value> {
+    pub(super) fn cors(&self, ingress: &Ingress) -> Option<RouteCors> {
         if !self.has_cors {
             return None;
         }
 
-        let max_age = format!("{}s", self.cors_seconds.unwrap_or(1_728_000));
-        let mut cors = json!({"MaxAge": max_age, "AllowCredentials": !self.omits_credentials});
-        for (name, field, default) in CORS_LISTS {
-            let items = list(ingress.annotation(&format!("{NGINX}/{name}")).unwrap_or(default));
+        let items = |name: &str, default| list(ingress.annotation(&format!("{NGINX}/{name}")).unwrap_or(default));
+        let allow_origins = items("cors-allow-origin", "*");
+        Some(RouteCors {
             // nginx answers with the origin `*`, for which browsers refuse credentials. weft would repeat each origin.
-            if field == "AllowOrigins" && items.iter().any(|origin| origin == "*") {
-                cors["AllowCredentials"] = json!(false);
-            }
-            cors[field] = json!(items);
-        }
-        Some(cors)
+            allow_credentials: !self.omits_credentials && !allow_origins.iter().any(|origin| origin == "*"),
+            allow_origins,
+            allow_methods: items("cors-allow-methods", CORS_METHODS),
+            allow_headers: items("cors-allow-headers", CORS_HEADERS),
+            expose_headers: items("cors-expose-headers", ""),
+            max_age: GoDuration::from_secs(self.cors_seconds.unwrap_or(1_728_000).into()),
+        })
     }
 }
 
-fn switch(value: &str) -> Result<bool, String> {
-    value.to_lowercase().parse().map_err(|_| format!("must be true or false, not {value:?}"))
-}
-
-fn seconds(value: &str) -> Result<u32, String> {
-    value.strip_suffix('s').unwrap_or(value).parse().map_err(|_| format!("must be a number of seconds, not {value:?}"))
-}
-
-/// A size such as `8m` in bytes. `None` for 0, which sets no limit.
-fn size(value: &str) -> Result<Option<u64>, String> {
-    let invalid = || format!("must be a size such as 512k, 8m or 1g, not {value:?}");
-    let digits = value.trim_end_matches(char::is_alphabetic);
-    let unit: u64 = match &value[digits.len()..] {
-        "" => 1,
-        "k" | "K" => 1 << 10,
-        "m" | "M" => 1 << 20,
-        "g" | "G" => 1 << 30,
-        _ => return Err(invalid()),
-    };
-
-    let bytes = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(unit)).ok_or_else(invalid)?;
-    Ok((bytes > 0).then_some(bytes))
-}
-
-fn list(value: &str) -> Vec<String> {
-    value.split(',').map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
-}
-
-fn literal(value: &str) -> Result<String, String> {
-    if value.contains('$') { Err("cannot contain nginx variables".to_owned()) } else { Ok(value.to_owned()) }
-}
-
-fn substitution(target: &str) -> Result<String, String> {
-    let has_only_groups = target.split('$').skip(1).all(|rest| rest.starts_with(|next: char| next.is_ascii_digit()));
-    if !has_only_groups || !target.starts_with(['/', '$']) || target.contains(['?', '\\']) {
-        return Err("must be a path without a query, and with no other variables than $1 to $9".to_owned());
-    }
-    Ok(target.replace('$', "\\"))
+/// The value, or else its default after the error was noted.
+fn noting<T: Default>(outcome: Result<T, Invalid>, errors: &mut Vec<Invalid>) -> T {
+    outcome.map_err(|error| errors.push(error)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -261,8 +255,9 @@ mod tests {
             assert!(!name.is_empty() && seen.insert(name), "{name}");
 
             let Options { faults, notices, closes_hosts, .. } = options(name, "true");
-            let is_unsupported = faults.iter().any(|fault| fault.ends_with("is not supported"));
+            let is_unsupported = faults.iter().any(|fault| fault.contains("is not supported"));
             let expected = match row.support {
+                Support::Carried if !is_unsupported => continue,
                 Support::Carried | Support::Harmless => (false, false, false),
                 Support::Missing => (false, false, true),
                 Support::ClosesPaths => (true, false, false),

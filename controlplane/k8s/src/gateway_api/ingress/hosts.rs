@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use weft_model::config_entry::Kind;
 
+use super::features::{Clients, HostTls};
 use super::paths::Translated;
 use crate::config::entries::Entries;
 use crate::gateway_api::hostnames::covers;
@@ -108,7 +109,10 @@ fn check(hosts: &Hosts<'_>, namespace: &str, name: &str, is_new: bool) -> Result
     let wildcard = wildcard_of(name);
     let owner = hosts.get(name).or(if is_new { hosts.get(wildcard.as_str()) } else { None });
     if let Some(owner) = owner.filter(|owner| owner.namespace != namespace) {
-        return Err(format!("it belongs to the namespace {}", owner.namespace));
+        return Err(format!(
+            "it belongs to the namespace {}: move the Ingress there, or use HTTPRoutes",
+            owner.namespace
+        ));
     }
     Ok(())
 }
@@ -141,6 +145,26 @@ impl Host<'_> {
     /// Whether the class has no room for the host.
     pub(super) const fn is_refused(&self) -> bool {
         self.ingresses.is_empty()
+    }
+
+    /// What the Ingresses demand from the handshakes of the host's clients.
+    pub(super) fn tls(&self, all: &[Translated<'_>]) -> Result<HostTls, String> {
+        let mut merged = HostTls::default();
+        for Translated { ingress, options, .. } in self.ingresses.iter().map(|position| &all[*position]) {
+            let HostTls { clients, options } = options.host_tls.clone();
+            let has_other_clients =
+                ![&clients, &merged.clients].contains(&&Clients::Anybody) && clients != merged.clients;
+            let has_other_options = !options.is_empty() && !merged.options.is_empty() && options != merged.options;
+            if has_other_clients || has_other_options {
+                return Err(format!("the Ingress {} differs from another in its annotations for TLS", ingress.key()));
+            }
+
+            if clients != Clients::Anybody {
+                merged.clients = clients;
+            }
+            merged.options.extend(options);
+        }
+        Ok(merged)
     }
 
     /// The Secret that the oldest Ingress with TLS for this host names. Its name may be empty.

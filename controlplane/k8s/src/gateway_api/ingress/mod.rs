@@ -8,20 +8,28 @@
 //! Each named host is a source of its own, so the size of a transaction limits only the number of listeners.
 
 mod annotations;
+mod auth_url;
+mod features;
 mod hosts;
 pub(crate) mod nginx;
 mod paths;
 mod routes;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use weft_model::config_entry::ApiGatewayTls;
 
+use super::certificates::Needed;
+use super::entrances::Fidelity;
 use super::gateway::PlannedGateway;
 use super::hostnames::{covers, specificity};
-use super::ports::{ListenerRoutes, Port};
+use super::listeners::Listener;
+use super::ports::{ListenerRoutes, Port, common_terms};
+use super::rule::stored_bytes;
 use super::{Certificates, Planner};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
@@ -29,16 +37,20 @@ use crate::config::resources::source;
 use crate::config::{Update, WriteResults};
 use crate::kubernetes::Key;
 use crate::kubernetes::api::{Gateway, Ingress, IngressClass, ListenerProtocol, ListenerSpec, ObjectRef};
-use crate::kubernetes::resource::{GATEWAY, INGRESS, INGRESS_CLASS};
+use crate::kubernetes::resource::{GATEWAY, INGRESS, INGRESS_CLASS, SECRET};
 use crate::names::INGRESS_CONTROLLER;
 use crate::pod::Program;
 use crate::settings::Settings;
+use features::{Clients, HostTls};
+use hosts::{Host, Hosts};
 use paths::Translated;
 use routes::{Compiler, HostRoutes};
 
 /// The most bytes that the listener of a host adds to the `api-gateway` besides address lists, and the limit for all.
 const LISTENER_BYTES: usize = 1100;
 const LISTENERS_BYTES_MAX: usize = 800 << 10;
+/// The most bytes that the CAs of clients add to it.
+const CA_BYTES_MAX: usize = 192 << 10;
 
 /// The class that the chart creates.
 pub(crate) const CHART_CLASS: &str = "weft";
@@ -49,17 +61,22 @@ const HOST_SOURCE: &str = "the host ";
 pub(super) struct PlannedClass {
     object: Arc<IngressClass>,
     /// The position of the class's Gateway among all planned ones.
-    gateway: usize,
-    ingresses: Vec<(Arc<Ingress>, Vec<String>)>,
+    pub(super) gateway: usize,
+    pub(super) ingresses: Vec<PlannedIngress>,
 }
 
-/// Why weft would answer the requests of an Ingress with status 500.
-pub(crate) fn obstacles(ingress: &Ingress) -> Vec<String> {
-    Translated::new(ingress).options.faults
+pub(super) struct PlannedIngress {
+    pub(super) object: Arc<Ingress>,
+    /// Why some of its requests fail.
+    faults: Vec<String>,
+    /// What works differently than in ingress-nginx.
+    pub(super) differences: Vec<String>,
+    /// The services with sidecars that the gateway calls for it.
+    pub(super) called: BTreeSet<String>,
 }
 
 /// Why the hosts of an Ingress would redirect to HTTPS without serving it.
-pub(crate) fn missing_certificate(settings: &Settings, ingress: &Ingress) -> Option<String> {
+fn missing_certificate(settings: &Settings, ingress: &Ingress) -> Option<String> {
     let needs_default = ingress.spec.tls.iter().any(|tls| tls.secret_name.is_empty());
     if !needs_default || default_certificate(settings).is_some() {
         return None;
@@ -75,17 +92,22 @@ fn default_certificate(settings: &Settings) -> Option<Key> {
     Some(Key::new(&settings.namespace, name))
 }
 
-/// The annotations without which weft would serve an Ingress.
-pub(crate) fn ignored_annotations(ingress: &Ingress) -> Vec<String> {
-    annotations::Options::read(ingress).notices
+/// How weft would translate an Ingress, as far as that does not depend on other objects.
+pub(super) fn fidelity(ingress: &Ingress) -> Fidelity {
+    let options = Translated::new(ingress).options;
+    let closed = if options.closes_hosts { "all requests for its hosts" } else { "its requests" };
+    let faults = options.faults.iter().map(|why| format!("{closed} get status 500: {why}"));
+    Fidelity::of(faults.collect(), options.notices)
 }
 
 /// What the author of an Ingress should know before weft serves it.
 pub(crate) fn warnings(settings: &Settings, ingress: &Ingress) -> Vec<String> {
-    let options = Translated::new(ingress).options;
-    let closed = if options.closes_hosts { "all requests for its hosts" } else { "its requests" };
-    let faults = options.faults.iter().map(|why| format!("{closed} get status 500: {why}"));
-    faults.chain(missing_certificate(settings, ingress)).chain(options.notices).collect()
+    let mut warnings = match fidelity(ingress) {
+        Fidelity::Exact => Vec::new(),
+        Fidelity::Narrower(reasons) | Fidelity::Closed(reasons) => reasons,
+    };
+    warnings.extend(missing_certificate(settings, ingress));
+    warnings
 }
 
 /// The Gateways of weft's classes, without their listeners for HTTPS.
@@ -95,19 +117,23 @@ pub(crate) fn gateways(settings: &Settings, cluster: &Cluster) -> Vec<Arc<Gatewa
 
 /// The Secrets that the Ingresses of weft's classes name. Each round reads them all, so a namespace gets no more than
 /// it could have hosts.
-pub(super) fn secrets(settings: &Settings, cluster: &Cluster) -> Vec<Key> {
-    let mut secrets = BTreeMap::<_, BTreeSet<Key>>::new();
+pub(super) fn secrets(settings: &Settings, cluster: &Cluster) -> Vec<Needed> {
+    let needed = |key, is_authority| Needed { resource: SECRET, key, is_authority };
+    let mut secrets = BTreeMap::<_, BTreeSet<Needed>>::new();
     for class in classes(cluster) {
         for ingress in of_class(settings, cluster, class) {
             let of_namespace = secrets.entry((class.name(), ingress.namespace().to_owned())).or_default();
             for tls in &ingress.spec.tls {
                 if !tls.secret_name.is_empty() && of_namespace.len() < hosts::HOSTS_MAX {
-                    of_namespace.insert(Key::new(ingress.namespace(), &tls.secret_name));
+                    of_namespace.insert(needed(Key::new(ingress.namespace(), &tls.secret_name), false));
                 }
+            }
+            if let Clients::Verified { ca, .. } = annotations::Options::read(&ingress).host_tls.clients {
+                of_namespace.insert(needed(ca, true));
             }
         }
     }
-    secrets.into_values().flatten().chain(default_certificate(settings)).collect()
+    secrets.into_values().flatten().chain(default_certificate(settings).map(|key| needed(key, false))).collect()
 }
 
 /// Adds the config entries of all classes, and their Gateways to `gateways`.
@@ -119,21 +145,20 @@ pub(super) fn plan(
     let mut planned = Vec::new();
     for class in classes(planner.cluster) {
         let ingresses = of_class(planner.settings, planner.cluster, class);
-        let (gateway, faults) = plan_class(planner, certificates, class, &ingresses);
-        let ingresses = ingresses.into_iter().zip(faults).collect();
+        let (gateway, ingresses) = plan_class(planner, certificates, class, &ingresses);
         planned.push(PlannedClass { object: Arc::clone(class), gateway: gateways.len(), ingresses });
         gateways.push(gateway);
     }
     planned
 }
 
-/// Plans the Gateway of a class, and returns it with the problems of each Ingress.
+/// Plans the Gateway of a class, and returns it with what became of each Ingress.
 fn plan_class(
     planner: &mut Planner<'_, '_, '_>,
     certificates: &Certificates,
     class: &IngressClass,
     ingresses: &[Arc<Ingress>],
-) -> (PlannedGateway, Vec<Vec<String>>) {
+) -> (PlannedGateway, Vec<PlannedIngress>) {
     let all: Vec<_> = ingresses.iter().map(|ingress| Translated::new(ingress)).collect();
     let mut faults = Vec::new();
     for Translated { options, .. } in &all {
@@ -143,39 +168,91 @@ fn plan_class(
     // Each listener repeats the address lists of the Gateway.
     let mut object = gateway(planner.settings, class);
     let ranges = PlannedGateway::new(planner, certificates, &Arc::new(object.clone())).policy.sources.ranges();
-    let listener_bytes = LISTENER_BYTES + weft_codec::json::value(&ranges).to_string().len();
-    let hosts_max = hosts::HOSTS_MAX.min(LISTENERS_BYTES_MAX / listener_bytes);
+    let hosts_max = hosts::HOSTS_MAX.min(LISTENERS_BYTES_MAX / (LISTENER_BYTES + stored_bytes(&ranges)));
 
-    // The oldest hosts come first, so that newer ones meet the size limit of their namespace.
     let prefix = format!("{}_{}", planner.settings.owner(), class.name());
-    let mut hosts = Vec::from_iter(hosts::assign(planner.entries, &prefix, hosts_max, &all, &mut faults));
-    hosts.sort_by_key(|(_, host)| host.ingresses.first().copied());
+    let hosts = hosts::assign(planner.entries, &prefix, hosts_max, &all, &mut faults);
+    object.spec.listeners.extend(https_listeners(planner.settings, certificates, &hosts, &all));
 
-    // Each host has a listener of its own, so that it never gets the certificate of another namespace.
-    for (name, host) in &hosts {
-        let Some(mut secret) = host.secret(name, &all) else { continue };
-        if secret.name.is_empty() {
-            secret = default_certificate(planner.settings).unwrap_or(secret);
-        }
-        object.spec.listeners.push(https_listener(&Key::new(host.namespace, name), secret));
-    }
     let mut gateway = PlannedGateway::new(planner, certificates, &Arc::new(object));
     gateway.program = Some(Program::for_ingresses(planner.settings));
     gateway.needs_client_addresses = true;
-    if gateway.refusal.is_some() {
-        return (gateway, faults);
+
+    let mut called = vec![BTreeSet::new(); all.len()];
+    if gateway.refusal.is_none() {
+        add_hosts(planner, certificates, &mut gateway, (&all, &hosts), (&mut faults, &mut called));
     }
 
+    let mut planned = Vec::new();
+    for (position, (faults, called)) in faults.into_iter().zip(called).enumerate() {
+        let differences = all[position].options.notices.clone();
+        planned.push(PlannedIngress { object: Arc::clone(&ingresses[position]), faults, differences, called });
+    }
+    (gateway, planned)
+}
+
+/// The hosts from the oldest to the newest, so that newer ones meet the size limits.
+fn by_age<'a>(hosts: &'a Hosts<'a>) -> Vec<(&'a str, &'a Host<'a>)> {
+    let mut sorted: Vec<_> = hosts.iter().map(|(name, host)| (*name, host)).collect();
+    sorted.sort_by_key(|(_, host)| host.ingresses.first().copied());
+    sorted
+}
+
+/// Each host has a listener of its own, so that it never gets the certificate of another namespace.
+fn https_listeners(
+    settings: &Settings,
+    certificates: &Certificates,
+    hosts: &Hosts<'_>,
+    all: &[Translated<'_>],
+) -> Vec<ListenerSpec> {
+    let mut listeners = Vec::new();
+    let mut ca_bytes = BTreeMap::<&str, usize>::new();
+    for (name, host) in by_age(hosts) {
+        let Some(mut secret) = host.secret(name, all) else { continue };
+        if secret.name.is_empty() {
+            secret = default_certificate(settings).unwrap_or(secret);
+        }
+
+        // A host whose Ingresses disagree is closed.
+        let HostTls { clients, options } = host.tls(all).unwrap_or_default();
+        let mut listener = https_listener(&Key::new(host.namespace, name), secret);
+        listener.tls.options = options;
+
+        if let Clients::Verified { ca, .. } = clients {
+            let bytes = certificates.ca_of_secret(&ca).map_or(0, |pem| pem.len());
+            let total = ca_bytes.values().sum::<usize>() + bytes;
+            let of_namespace = ca_bytes.entry(host.namespace).or_default();
+            if total > CA_BYTES_MAX || *of_namespace + bytes > CA_BYTES_MAX / 2 {
+                listener.tls.refusal = Some(format!(
+                    "the CAs of all hosts may take {CA_BYTES_MAX} bytes, and those of a namespace half as many"
+                ));
+            } else {
+                *of_namespace += bytes;
+            }
+            listener.tls.client_ca = Some(ca);
+        }
+        listeners.push(listener);
+    }
+    listeners
+}
+
+/// Compiles all hosts, and adds the config entries of the Gateway.
+fn add_hosts(
+    planner: &mut Planner<'_, '_, '_>,
+    certificates: &Certificates,
+    gateway: &mut PlannedGateway,
+    (all, hosts): (&[Translated<'_>], &Hosts<'_>),
+    (faults, called): (&mut [Vec<String>], &mut [BTreeSet<String>]),
+) {
     let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
     let mut bytes = BTreeMap::new();
-    for (name, host) in hosts {
+    for (name, host) in by_age(hosts) {
         // A host without TLS can fall under a wider listener, whose own routes must not get its requests.
-        let https = https_position(&gateway, name);
+        let https = https_position(gateway, name);
         let has_tls = https.is_some_and(|position| gateway.listeners[position].hostname == name);
         let namespace_bytes = bytes.entry(host.namespace).or_default();
-        let mut compiler =
-            Compiler { planner: &mut *planner, gateway: &gateway, all: &all, faults: &mut faults, namespace_bytes };
-        let routes = compiler.host(name, &host, has_tls);
+        let mut compiler = Compiler { planner: &mut *planner, gateway, all, hosts, faults, called, namespace_bytes };
+        let routes = compiler.host(name, host, has_tls);
 
         if name.is_empty() {
             let ranked = |route| (specificity(name), String::new(), route);
@@ -183,13 +260,12 @@ fn plan_class(
             if let Some(https) = https {
                 by_listener[https].extend(routes.secure.into_iter().map(ranked));
             }
-        } else if let Err(why) = add_host(planner, &gateway, &Key::new(host.namespace, name), https, routes) {
+        } else if let Err(why) = add_host(planner, gateway, &Key::new(host.namespace, name), https, routes) {
             // The default backend would get the host's requests.
             gateway.refusal = Some(Fault::new("Invalid", why));
         }
     }
     gateway.finish(planner, certificates, &by_listener);
-    (gateway, faults)
 }
 
 /// Adds the config entries of a named host. `https` is the position of the listener for its HTTPS connections.
@@ -200,21 +276,15 @@ fn add_host(
     https: Option<usize>,
     routes: HostRoutes,
 ) -> Result<(), String> {
-    let mut ports = vec![(gateway.listeners[0].port, vec![""], routes.plain)];
-    if let Some(listener) = https.map(|position| &gateway.listeners[position])
-        && listener.fault().is_none()
-    {
-        let mut server_names = vec![listener.hostname.as_str()];
-        // Clients without a server name reach all hosts, unless the default backend has a certificate for them.
-        if https_position(gateway, "").is_none() {
-            server_names.push("");
-        }
-        ports.push((listener.port, server_names, routes.secure));
+    let mut ports = vec![(gateway.listeners[0].port, vec![""], Vec::new(), routes.plain)];
+    if let Some(listener) = https.map(|position| &gateway.listeners[position]) {
+        let (serving, refusing) = server_names(gateway, listener);
+        ports.push((listener.port, serving, refusing, routes.secure));
     }
 
     let owner = planner.settings.owner();
     let name = planner.cluster.service_name(planner.settings, gateway.object.namespace(), gateway.object.name());
-    for (number, server_names, routes) in ports {
+    for (number, serving, refusing, routes) in ports {
         let mut port = Port {
             entries: planner.entries,
             certificates: &Certificates::new(),
@@ -224,11 +294,47 @@ fn add_host(
             prefix: gateway.prefix(&owner, number),
             number,
             policy: &gateway.policy,
+            guards: &gateway.guards,
             has_separate_hosts: true,
         };
-        port.add_host(&host.name, &server_names, routes)?;
+        if !serving.is_empty() {
+            port.add_host(&host.name, &serving, routes)?;
+        }
+        if !refusing.is_empty() {
+            port.refuse_host(&host.name, &refusing)?;
+        }
     }
     Ok(())
+}
+
+/// The server names with which clients reach the host of this listener, and those of the wider listeners that must refuse
+/// its requests, because they demand less from a handshake.
+fn server_names<'a>(gateway: &'a PlannedGateway, own: &'a Listener) -> (Vec<&'a str>, Vec<&'a str>) {
+    let is_valid = |listener: &&Listener| listener.protocol == ListenerProtocol::Https && listener.fault().is_none();
+    let valid = || gateway.listeners.iter().filter(is_valid);
+
+    // Clients without a server name reach all hosts, unless the default backend has a certificate for them.
+    let has_catch_all = https_position(gateway, "").is_none() && valid().next().is_some();
+    let is_served_by_catch_all = has_catch_all && own.fault().is_none() && own.terms == common_terms(valid());
+
+    let mut serving = Vec::new();
+    if own.fault().is_none() {
+        serving.push(own.hostname.as_str());
+    }
+    if is_served_by_catch_all {
+        serving.push("");
+    }
+
+    // A listener whose CA cannot be used has no terms, but is refused.
+    let mut refusing = Vec::new();
+    if own.terms != ApiGatewayTls::default() || own.refusal.is_some() {
+        let wider = valid().filter(|other| other.hostname != own.hostname && covers(&other.hostname, &own.hostname));
+        refusing.extend(wider.map(|other| other.hostname.as_str()));
+        if has_catch_all && !is_served_by_catch_all {
+            refusing.push("");
+        }
+    }
+    (serving, refusing)
 }
 
 fn host_source(gateway: &Gateway, host: &Key) -> String {
@@ -321,15 +427,9 @@ impl PlannedClass {
         }];
 
         let status = json!({"loadBalancer": {"ingress": gateway.addresses.iter().map(|address| address_status(address)).collect::<Vec<_>>()}});
-        for (ingress, problems) in &self.ingresses {
-            let mut problems = [problems.clone(), tls_problems(ingress, gateway, results)].concat();
-            for host in ingress.hosts() {
-                let refusal = results.refused.get(&host_source(&gateway.object, &Key::new(ingress.namespace(), host)));
-                problems
-                    .extend(refusal.map(|why| format!("the servers refuse the routes of the host {host:?}: {why}")));
-            }
-            problems.sort();
-            problems.dedup();
+        for planned in &self.ingresses {
+            let ingress = &planned.object;
+            let problems = planned.problems(gateway, results.refused);
 
             // The API server omits an empty list, which would then always look like a change.
             let stays_empty = gateway.addresses.is_empty() && ingress.status.pointer("/loadBalancer/ingress").is_none();
@@ -345,16 +445,22 @@ impl PlannedClass {
     }
 }
 
-fn tls_problems(ingress: &Ingress, gateway: &PlannedGateway, results: &WriteResults<'_>) -> Vec<String> {
-    let mut problems = Vec::new();
-    for host in ingress.hosts() {
-        let name = Key::new(ingress.namespace(), host).to_string();
-        let Some(listener) = gateway.listeners.iter().find(|listener| listener.name == name) else { continue };
-        if let Some(fault) = listener.after(results.refused).fault() {
-            problems.push(format!("the host {host:?} has no HTTPS: {}", fault.message));
+impl PlannedIngress {
+    /// Why some requests fail, after the servers have refused the entries of these sources.
+    pub(super) fn problems(&self, gateway: &PlannedGateway, refused: &BTreeMap<String, String>) -> Vec<String> {
+        let mut problems = BTreeSet::from_iter(self.faults.iter().cloned());
+        for host in self.object.hosts() {
+            let key = Key::new(self.object.namespace(), host);
+            let listener = gateway.listeners.iter().find(|listener| listener.name == key.to_string());
+            if let Some(fault) = listener.and_then(|listener| listener.after(refused).fault().cloned()) {
+                problems.insert(format!("the host {host:?} has no HTTPS: {}", fault.message));
+            }
+
+            let refusal = refused.get(&host_source(&gateway.object, &key));
+            problems.extend(refusal.map(|why| format!("the servers refuse the routes of the host {host:?}: {why}")));
         }
+        problems.into_iter().collect()
     }
-    problems
 }
 
 fn address_status(address: &str) -> Value {
@@ -376,6 +482,6 @@ mod tests {
         let default_certificate = Some("wildcard".to_owned());
         settings.gateways.ingress = Some(IngressSettings { default_certificate, ..IngressSettings::default() });
         assert_eq!(warnings(&settings, &ingress), [""; 0]);
-        assert_eq!(secrets(&settings, &Cluster::default()), [Key::new(&settings.namespace, "wildcard")]);
+        assert_eq!(secrets(&settings, &Cluster::default())[0].key, Key::new(&settings.namespace, "wildcard"));
     }
 }

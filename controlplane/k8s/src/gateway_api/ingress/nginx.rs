@@ -64,7 +64,40 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         support: Carried,
         names: "backend-protocol",
-        effect: "must be `HTTP` or `GRPC`. For HTTPS, use a `BackendTLSPolicy` instead",
+        effect: "must be `HTTP`, `HTTPS`, `GRPC` or `GRPCS`. As in ingress-nginx, the backend's certificate is not verified, \
+                 unless you add a `BackendTLSPolicy`",
+    },
+    Row {
+        support: Carried,
+        names: "auth-url auth-signin auth-signin-redirect-param auth-response-headers auth-method auth-snippet \
+                auth-proxy-set-headers",
+        effect: "[ask an authorization service](kubernetes-ingress.md#external-authorization) about each request",
+    },
+    Row {
+        support: Carried,
+        names: "auth-tls-secret auth-tls-verify-client auth-tls-pass-certificate-to-upstream",
+        effect: "[require client certificates](kubernetes-ingress.md#client-certificates) for the whole host",
+    },
+    Row {
+        support: Carried,
+        names: "ssl-ciphers",
+        effect: "limits the host's cipher suites for TLS 1.2. Unless it only lists names, the host requires TLS 1.3",
+    },
+    Row {
+        support: Carried,
+        names: "limit-rps limit-rpm limit-burst-multiplier",
+        effect: "[limit the requests of each client](gateways.md#a-rate-limit-for-each-client), with status 429 instead of 503",
+    },
+    Row {
+        support: Carried,
+        names: "affinity session-cookie-name session-cookie-path session-cookie-max-age session-cookie-expires upstream-hash-by",
+        effect: "choose the pod by the hash of a cookie, the client's address, a header or a query parameter. \
+                 When the number of pods changes, some clients move to another pod",
+    },
+    Row {
+        support: Carried,
+        names: "permanent-redirect permanent-redirect-code temporal-redirect temporal-redirect-code",
+        effect: "redirect to a URL without a query. It may end with `$request_uri`",
     },
     Row {
         support: Carried,
@@ -88,26 +121,32 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         support: Harmless,
-        names: "affinity-canary-behavior affinity-mode session-cookie-change-on-failure session-cookie-conditional-samesite-none \
-                session-cookie-domain session-cookie-expires session-cookie-max-age session-cookie-name session-cookie-path \
-                session-cookie-samesite session-cookie-secure upstream-hash-by-subset upstream-hash-by-subset-size \
-                auth-realm auth-secret-type auth-always-set-cookie auth-cache-duration auth-cache-key auth-keepalive \
-                auth-keepalive-requests auth-keepalive-share-vars auth-keepalive-timeout auth-method \
-                auth-proxy-set-headers auth-request-redirect auth-response-headers auth-signin auth-signin-redirect-param \
-                auth-tls-error-page auth-tls-pass-certificate-to-upstream auth-tls-verify-depth satisfy \
-                canary-by-cookie canary-by-header canary-by-header-pattern canary-by-header-value canary-weight \
-                canary-weight-total limit-allowlist limit-whitelist limit-burst-multiplier limit-rate-after \
-                mirror-host mirror-request-body modsecurity-transaction-id permanent-redirect-code temporal-redirect-code \
-                fastcgi-index fastcgi-params-configmap proxy-redirect-to disable-proxy-intercept-errors \
-                proxy-ssl-ciphers proxy-ssl-name proxy-ssl-protocols proxy-ssl-secret proxy-ssl-server-name \
-                proxy-ssl-verify proxy-ssl-verify-depth",
+        names: "affinity-canary-behavior affinity-mode session-cookie-change-on-failure upstream-hash-by-subset \
+                upstream-hash-by-subset-size auth-realm auth-secret-type auth-always-set-cookie auth-cache-duration \
+                auth-cache-key auth-keepalive auth-keepalive-requests auth-keepalive-share-vars auth-keepalive-timeout \
+                auth-request-redirect auth-tls-error-page canary-by-cookie canary-by-header canary-by-header-pattern \
+                canary-by-header-value canary-weight canary-weight-total limit-rate-after mirror-host mirror-request-body \
+                modsecurity-transaction-id fastcgi-index fastcgi-params-configmap proxy-redirect-to \
+                disable-proxy-intercept-errors proxy-ssl-ciphers proxy-ssl-name proxy-ssl-protocols proxy-ssl-server-name \
+                proxy-ssl-verify-depth",
         effect: "only refine a feature that another annotation turns on",
     },
     Row {
         support: Missing,
-        names: "affinity upstream-hash-by",
-        effect: "requests are balanced over all pods: set a hash policy in a ServiceResolver",
+        names: "session-cookie-conditional-samesite-none session-cookie-domain session-cookie-samesite session-cookie-secure",
+        effect: "the cookie for affinity lacks this attribute",
     },
+    Row {
+        support: Missing,
+        names: "satisfy limit-allowlist limit-whitelist",
+        effect: "every client must pass all restrictions",
+    },
+    Row {
+        support: Missing,
+        names: "auth-tls-verify-depth",
+        effect: "the CA's own path length limits a client's chain",
+    },
+    Row { support: Missing, names: "proxy-ssl-secret", effect: "the backend gets no client certificate" },
     Row {
         support: Missing,
         names: "server-alias from-to-www-redirect",
@@ -126,13 +165,18 @@ pub(crate) const ROWS: &[Row] = &[
     Row { support: Missing, names: "mirror-target", effect: "requests are not mirrored: use an HTTPRoute" },
     Row {
         support: ClosesPaths,
-        names: "auth-type auth-secret auth-url auth-snippet enable-global-auth",
-        effect: "authentication",
+        names: "auth-type auth-secret enable-global-auth",
+        effect: "basic, digest and global authentication. Use `auth-url` with a service such as oauth2-proxy",
     },
     Row {
         support: ClosesPaths,
-        names: "limit-connections limit-rate limit-rpm limit-rps global-rate-limit",
-        effect: "limits for each client",
+        names: "proxy-ssl-verify",
+        effect: "verifies the backend's certificate. A `BackendTLSPolicy` does that",
+    },
+    Row {
+        support: ClosesPaths,
+        names: "limit-connections limit-rate global-rate-limit",
+        effect: "limit connections, bandwidth, or the requests to all gateways. `limit-rps` limits requests",
     },
     Row {
         support: ClosesPaths,
@@ -140,24 +184,16 @@ pub(crate) const ROWS: &[Row] = &[
                 lua-resty-waf",
         effect: "nginx configuration and web application firewalls",
     },
-    Row {
-        support: ClosesPaths,
-        names: "canary permanent-redirect temporal-redirect",
-        effect: "keep requests from the backend. An HTTPRoute has weights and redirects",
-    },
+    Row { support: ClosesPaths, names: "canary", effect: "keeps requests from the backend. An HTTPRoute has weights" },
     Row {
         support: ClosesPaths,
         names: "custom-headers custom-http-errors",
         effect: "may add security headers, or hide error pages",
     },
+    Row { support: ClosesHost, names: "auth-tls-match-cn", effect: "admits only some client certificates" },
     Row {
         support: ClosesHost,
-        names: "auth-tls-secret auth-tls-verify-client auth-tls-match-cn",
-        effect: "client certificates",
-    },
-    Row {
-        support: ClosesHost,
-        names: "server-snippet ssl-ciphers ssl-passthrough",
+        names: "server-snippet ssl-passthrough",
         effect: "the host's nginx configuration and TLS",
     },
 ];

@@ -1,20 +1,23 @@
 //! Compiles the Ingresses of one host into the routes of the listeners for HTTP and HTTPS.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
-use serde_json::json;
+use weft_model::config_entry::RouteAuthorization;
 
-use super::hosts::Host;
+use super::auth_url::AuthUrl;
+use super::features::{Clients, HostTls};
+use super::hosts::{Host, Hosts};
 use super::paths::{self, Path, Translated};
 use crate::config::resources::source;
 use crate::gateway_api::Planner;
-use crate::gateway_api::backends::{self, Compiled, Parent, Rules};
+use crate::gateway_api::backends::{self, Compiled, Rules};
+use crate::gateway_api::ext_authz::{self, Callee};
 use crate::gateway_api::gateway::{PlannedGateway, stored_size};
+use crate::gateway_api::matches::Match;
 use crate::gateway_api::route::Route;
-use crate::gateway_api::rule::{Filters, Match, respond};
+use crate::gateway_api::rule::{Filters, respond};
 use crate::kubernetes::Key;
-use crate::kubernetes::api::{IngressBackend, ObjectRef, RouteObject, RouteRule};
+use crate::kubernetes::api::{IngressBackend, IngressPort, ObjectRef, RouteRule};
 use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE};
 
 /// The most bytes that the routes of one host, and those of all hosts of a namespace, may take in config entries.
@@ -32,8 +35,11 @@ pub(super) struct Compiler<'a, 'p, 'd, 'e> {
     pub(super) planner: &'a mut Planner<'p, 'd, 'e>,
     pub(super) gateway: &'a PlannedGateway,
     pub(super) all: &'a [Translated<'a>],
+    pub(super) hosts: &'a Hosts<'a>,
     /// The problems of each Ingress.
     pub(super) faults: &'a mut [Vec<String>],
+    /// The services with sidecars that the gateway calls for each Ingress.
+    pub(super) called: &'a mut [BTreeSet<String>],
     /// The bytes that the routes of the host's namespace have taken so far.
     pub(super) namespace_bytes: &'a mut usize,
 }
@@ -88,35 +94,26 @@ impl Compiler<'_, '_, '_, '_> {
             return Err(format!("the Ingress {} needs use-regex for its paths", unclear.ingress.key()));
         }
 
+        let tls = host.tls(all)?;
+        if !has_tls && tls != HostTls::default() {
+            return Err("it has annotations for TLS, but no Ingress lists it in spec.tls".to_owned());
+        }
+
         let mut routes = HostRoutes::default();
         for &position in &host.ingresses {
             let Translated { options, paths, .. } = &all[position];
-            let matches = |path: &Path<'_>| {
-                if ignores_case { path.beside_patterns(options) } else { vec![path.matching.clone()] }
-            };
-            let paths = paths.iter().filter(|path| path.host == name);
-            for (path, mut matching) in paths.flat_map(|path| std::iter::repeat(path).zip(matches(path))) {
-                if ignores_case && matching.criteria.get("PathRegex").is_none() {
-                    matching.criteria["CaseInsensitive"] = json!(true);
-                }
-
-                let mut compile = |matching, filters| self.path(position, path, matching, filters);
-                if has_tls {
-                    routes.secure.extend(compile(matching.clone(), path.with_hsts()));
-                }
-                let needs_tls = !path.is_challenge && (options.forces_https || (has_tls && !options.allows_plain_text));
-                if !needs_tls {
-                    routes.plain.extend(compile(matching, path.filters.clone()));
-                } else if options.forces_https {
-                    routes.plain.extend(compile(paths::without_tls(matching.clone()), path.to_https()));
-                    routes.plain.extend(compile(matching, path.with_hsts()));
-                } else {
-                    routes.plain.extend(compile(matching, path.to_https()));
+            for path in paths.iter().filter(|path| path.host == name) {
+                let matches = if ignores_case { path.beside_patterns(options) } else { vec![path.matching.clone()] };
+                for mut matching in matches {
+                    matching.criteria.case_insensitive = ignores_case && matching.criteria.path_regex.is_empty();
+                    self.add_match((position, path), matching, has_tls.then_some(&tls), &mut routes);
                 }
             }
         }
 
-        let size = |routes: &[Compiled]| stored_size(routes) + routes.len() * name.len();
+        let size = |routes: &[Compiled]| {
+            ext_authz::with_copies(&self.gateway.guards, routes.len(), stored_size(routes) + routes.len() * name.len())
+        };
         let bytes = size(&routes.plain) + size(&routes.secure);
         if bytes > HOST_BYTES_MAX.min(NAMESPACE_BYTES_MAX - *self.namespace_bytes) {
             return Err(format!(
@@ -127,14 +124,94 @@ impl Compiler<'_, '_, '_, '_> {
         Ok(routes)
     }
 
-    /// Compiles a path of the Ingress at `position` as a route of the Gateway API with one rule.
-    fn path(&mut self, position: usize, path: &Path<'_>, matching: Match, filters: Filters) -> Vec<Compiled> {
+    /// Adds the routes for one match of a path of the Ingress at `position`. `tls` is `None` for a host without TLS.
+    fn add_match(
+        &mut self,
+        (position, path): (usize, &Path<'_>),
+        matching: Match,
+        tls: Option<&HostTls>,
+        routes: &mut HostRoutes,
+    ) {
         let all = self.all;
         let Translated { ingress, options, .. } = &all[position];
-        if !options.faults.is_empty() {
-            return vec![answering(matching, 500).guarded()];
+
+        let mut filters = path.filters.clone();
+        let authorization = options.auth_url.as_ref().map(|url| self.authorization(position, url, path.host));
+        let is_closed = match authorization.transpose() {
+            Ok(settings) => {
+                filters.admission.ext_authz = settings;
+                !options.faults.is_empty()
+            }
+            Err(why) => {
+                self.faults[position].push(format!("requests get status 500: {why}"));
+                true
+            }
+        };
+
+        let mut compile = |matching: Match, filters| {
+            if is_closed {
+                return vec![answering(matching, 500).guarded()];
+            }
+            self.path((position, &ingress.key()), path.backend, matching, filters)
+        };
+
+        let clients = tls.map_or(&Clients::Anybody, |tls| &tls.clients);
+        if tls.is_some() {
+            routes
+                .secure
+                .extend(compile(matching.clone(), paths::with_hsts(paths::describing(clients, filters.clone()))));
         }
-        let backend_refs = match path.backend.map(|backend| self.reference(ingress.namespace(), backend)).transpose() {
+
+        // No load balancer and no annotation can exempt a client from the host's demands on its handshake.
+        let has_terms = tls.is_some_and(|tls| !tls.options.is_empty()) || matches!(clients, Clients::Verified { .. });
+        let needs_tls = has_terms || options.forces_https || (tls.is_some() && !options.allows_plain_text);
+        if *clients != Clients::Anybody {
+            filters = paths::describing(&Clients::Unverified, filters);
+        }
+
+        if path.is_challenge || !needs_tls {
+            routes.plain.extend(compile(matching, filters));
+        } else if options.forces_https && !has_terms {
+            routes.plain.extend(compile(paths::without_tls(matching.clone()), path.to_https()));
+            routes.plain.extend(compile(matching, paths::with_hsts(filters)));
+        } else {
+            routes.plain.extend(compile(matching, path.to_https()));
+        }
+    }
+
+    /// The authorization service of the Ingress at `position`, for the requests to one of its hosts.
+    fn authorization(&mut self, position: usize, url: &AuthUrl, host: &str) -> Result<RouteAuthorization, String> {
+        if !self.gateway.guards.is_empty() {
+            return Err(ext_authz::ONLY_ONE.to_owned());
+        }
+
+        let ingress = self.all[position].ingress;
+        let target = url.target(self.planner.cluster, (self.all, self.hosts), (ingress.namespace(), host))?;
+        let reference = self.reference(&target.service, &target.port).map_err(|why| format!("auth-url: {why}"))?;
+        let callee = Callee { reference, is_grpc: false, has_tls: target.has_tls };
+
+        let source = source(&GATEWAY, &self.gateway.object);
+        let route = Route::standing_for(HTTP_ROUTE, &Key::new(&target.caller, ingress.name()), Vec::new());
+        let (service, called) = backends::authorizer(self.planner, &route, self.gateway.as_parent(&source), &callee)?;
+        self.called[position].extend(called);
+
+        let settings = url.settings.clone();
+        Ok(RouteAuthorization { service, host: target.host.unwrap_or(settings.host.clone()), ..settings })
+    }
+
+    /// Compiles a path of an Ingress as a route of the Gateway API with one rule.
+    fn path(
+        &mut self,
+        (position, ingress): (usize, &Key),
+        backend: Option<&IngressBackend>,
+        matching: Match,
+        filters: Filters,
+    ) -> Vec<Compiled> {
+        let reference = |backend: &IngressBackend| {
+            let named = backend.service.as_ref().ok_or("a backend is not a Service")?;
+            self.reference(&Key::new(&ingress.namespace, &named.name), &named.port)
+        };
+        let backend_refs = match backend.map(reference).transpose() {
             Ok(reference) => Vec::from_iter(reference),
             Err(why) => {
                 self.faults[position].push(why);
@@ -142,36 +219,29 @@ impl Compiler<'_, '_, '_, '_> {
             }
         };
 
-        let mut object = RouteObject::default();
-        object.metadata.name.clone_from(&ingress.metadata.name);
-        object.metadata.namespace.clone_from(&ingress.metadata.namespace);
-        object.spec.rules.push(RouteRule { backend_refs, ..RouteRule::default() });
+        let options = &self.all[position].options;
         let resource = if options.is_grpc { GRPC_ROUTE } else { HTTP_ROUTE };
-        let route = Route { resource, object: Arc::new(object), parents: BTreeMap::new() };
+        let route = Route::standing_for(resource, ingress, vec![RouteRule { backend_refs, ..RouteRule::default() }]);
 
         let source = source(&GATEWAY, &self.gateway.object);
-        let parent = Parent { source: &source, namespace: self.gateway.object.namespace(), protocol: None };
+        let rules = Rules(vec![(vec![matching], Ok(filters))]);
         let (mut compiled, attachment) =
-            backends::compile(self.planner, &route, &Rules(vec![(vec![matching], Ok(filters))]), parent);
+            backends::compile(self.planner, &route, &rules, self.gateway.as_parent(&source));
         self.faults[position].extend(attachment.unresolved.map(|fault| fault.message));
+        self.called[position].extend(attachment.called);
         for route in compiled.iter_mut().filter(|route| route.protocol.is_some()) {
             route.body_limit = options.body_limit;
         }
         compiled
     }
 
-    fn reference(&self, namespace: &str, backend: &IngressBackend) -> Result<ObjectRef, String> {
-        let wanted = backend.service.as_ref().ok_or("a backend is not a Service")?;
-        let key = Key::new(namespace, &wanted.name);
-        let service = self.planner.cluster.service(&key).ok_or_else(|| format!("the Service {key} does not exist"))?;
+    fn reference(&self, key: &Key, wanted: &IngressPort) -> Result<ObjectRef, String> {
+        let service = self.planner.cluster.service(key).ok_or_else(|| format!("the Service {key} does not exist"))?;
 
-        let named = service.tcp_ports().find(|port| port.name == wanted.port.name).map(|port| port.number);
-        let port = wanted
-            .port
-            .number
-            .or(named)
-            .ok_or_else(|| format!("the Service {key} has no port {}", wanted.port.name))?;
-        Ok(ObjectRef { name: key.name, port: Some(port), ..ObjectRef::default() })
+        let named = service.tcp_ports().find(|port| port.name == wanted.name).map(|port| port.number);
+        let port = wanted.number.or(named).ok_or_else(|| format!("the Service {key} has no port {}", wanted.name))?;
+        let Key { namespace, name } = key.clone();
+        Ok(ObjectRef { namespace: Some(namespace), name, port: Some(port), ..ObjectRef::default() })
     }
 }
 

@@ -145,6 +145,13 @@ string_enum! {
 pub(crate) struct ListenerTls {
     pub(crate) mode: TlsMode,
     pub(crate) certificate_refs: Vec<ObjectRef>,
+    pub(crate) options: crate::kubernetes::Labels,
+    /// For the host of an Ingress, the Secret with the CA of its clients.
+    #[serde(skip)]
+    pub(crate) client_ca: Option<crate::kubernetes::Key>,
+    /// For such a host, why it cannot have its listener.
+    #[serde(skip)]
+    pub(crate) refusal: Option<String>,
 }
 
 string_enum! {

@@ -32,6 +32,13 @@ impl Ingress {
         if hosts.is_empty() { vec![""] } else { hosts }
     }
 
+    /// The same Ingress in another class.
+    pub(crate) fn with_class(&self, class: &str) -> Self {
+        let mut moved = self.clone();
+        moved.spec.ingress_class_name = Some(class.to_owned());
+        moved
+    }
+
     /// The name of the class, which older charts write into an annotation.
     pub(crate) fn ingress_class(&self) -> Option<&str> {
         self.spec.ingress_class_name.as_deref().or_else(|| self.annotation("kubernetes.io/ingress.class"))

@@ -27,7 +27,24 @@ pub(crate) struct RouteRule {
     pub(crate) backend_refs: Vec<ObjectRef>,
     pub(crate) timeouts: RouteTimeouts,
     pub(crate) retry: Option<RouteRetry>,
-    pub(crate) session_persistence: Option<Unread>,
+    pub(crate) session_persistence: Option<SessionPersistence>,
+}
+
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SessionPersistence {
+    #[serde(rename = "type")]
+    pub(crate) kind: Option<String>,
+    pub(crate) session_name: Option<String>,
+    pub(crate) absolute_timeout: Option<String>,
+    pub(crate) idle_timeout: Option<Unread>,
+    pub(crate) cookie_config: SessionCookie,
+}
+
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct SessionCookie {
+    pub(crate) lifetime_type: String,
 }
 
 #[derive(Clone, Default, PartialEq, Deserialize)]
@@ -116,7 +133,24 @@ pub(crate) struct RouteFilter {
     pub(crate) request_redirect: RedirectFilter,
     pub(crate) url_rewrite: RewriteFilter,
     pub(crate) cors: CorsFilter,
+    pub(crate) external_auth: ExternalAuthFilter,
     extension_ref: ObjectRef,
+}
+
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct ExternalAuthFilter {
+    pub(crate) protocol: String,
+    pub(crate) backend_ref: ObjectRef,
+    pub(crate) http: HttpAuth,
+    pub(crate) forward_body: Option<Unread>,
+}
+
+#[derive(Clone, Default, PartialEq, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct HttpAuth {
+    pub(crate) path: String,
+    pub(crate) allowed_response_headers: Vec<String>,
 }
 
 impl RouteFilter {
@@ -137,6 +171,7 @@ string_enum! {
         RequestRedirect = "RequestRedirect",
         UrlRewrite = "URLRewrite",
         Cors = "CORS",
+        ExternalAuth = "ExternalAuth",
         ExtensionRef = "ExtensionRef",
     }
 }

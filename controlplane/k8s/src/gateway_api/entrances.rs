@@ -1,0 +1,128 @@
+//! What a plan says about each way into the mesh: Gateways, their routes, and Ingresses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Planned;
+use super::gateway::PlannedGateway;
+use crate::config::resources::source;
+use crate::kubernetes::resource::{GATEWAY, INGRESS};
+use crate::kubernetes::{Key, Resource};
+
+pub(crate) struct Entrance {
+    pub(crate) resource: Resource,
+    pub(crate) key: Key,
+    /// The Gateway, whose identity the calls have.
+    pub(crate) gateway: Key,
+    /// The services with sidecars that get these calls.
+    pub(crate) called: BTreeSet<String>,
+    pub(crate) fidelity: Fidelity,
+}
+
+/// How a translation compares with its source. It never admits a request that the source refuses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Fidelity {
+    Exact,
+    /// The requests are served, with these differences.
+    Narrower(Vec<String>),
+    /// Some or all requests fail, for these reasons.
+    Closed(Vec<String>),
+}
+
+impl Fidelity {
+    pub(super) fn of(faults: Vec<String>, differences: Vec<String>) -> Self {
+        if !faults.is_empty() {
+            Self::Closed(faults)
+        } else if !differences.is_empty() {
+            Self::Narrower(differences)
+        } else {
+            Self::Exact
+        }
+    }
+}
+
+impl Planned {
+    pub(crate) fn entrances(&self, refused: &BTreeMap<String, String>) -> Vec<Entrance> {
+        let mut entrances = Vec::new();
+        for gateway in self.gateways.iter().filter(|gateway| gateway.object.spec.ingress_class.is_none()) {
+            entrances.push(of_gateway(gateway, refused));
+            entrances.extend(self.routes_of(gateway, refused));
+        }
+
+        for class in &self.ingresses {
+            let gateway = &self.gateways[class.gateway];
+            for ingress in &class.ingresses {
+                let faults = [faults_of_all(gateway, refused), ingress.problems(gateway, refused)].concat();
+                entrances.push(Entrance {
+                    resource: INGRESS,
+                    key: ingress.object.key(),
+                    gateway: gateway.key(),
+                    called: ingress.called.union(&gateway.called).cloned().collect(),
+                    fidelity: Fidelity::of(faults, ingress.differences.clone()),
+                });
+            }
+        }
+        entrances
+    }
+
+    fn routes_of(&self, gateway: &PlannedGateway, refused: &BTreeMap<String, String>) -> Vec<Entrance> {
+        let mut entrances = Vec::new();
+        for route in &self.routes {
+            let references = route.parent_references();
+            let references = references.filter(|(_, parent, _)| parent.is(&GATEWAY) && parent.key == gateway.key());
+            let attachments: Vec<_> = references.filter_map(|(position, ..)| route.parents.get(&position)).collect();
+            if attachments.is_empty() {
+                continue;
+            }
+
+            let mut faults = BTreeSet::from_iter(faults_of_all(gateway, refused));
+            if gateway.refusal.is_none() {
+                for attachment in &attachments {
+                    let all = [&attachment.refusal, &attachment.unresolved, &attachment.invalid_rule];
+                    faults.extend(all.into_iter().flatten().map(|fault| fault.message.clone()));
+                }
+            }
+
+            let called = attachments.iter().flat_map(|attachment| &attachment.called).chain(&gateway.called);
+            entrances.push(Entrance {
+                resource: route.resource,
+                key: route.object.key(),
+                gateway: gateway.key(),
+                called: called.cloned().collect(),
+                fidelity: Fidelity::of(faults.into_iter().collect(), Vec::new()),
+            });
+        }
+        entrances
+    }
+}
+
+fn of_gateway(gateway: &PlannedGateway, refused: &BTreeMap<String, String>) -> Entrance {
+    let mut faults = faults_of_all(gateway, refused);
+    for listener in &gateway.listeners {
+        faults.extend(
+            listener.after(refused).fault().map(|fault| format!("listener {}: {}", listener.name, fault.message)),
+        );
+    }
+
+    Entrance {
+        resource: GATEWAY,
+        key: gateway.key(),
+        gateway: gateway.key(),
+        called: gateway.called.clone(),
+        fidelity: Fidelity::of(faults, Vec::new()),
+    }
+}
+
+/// Why a Gateway serves no request.
+fn faults_of_all(gateway: &PlannedGateway, refused: &BTreeMap<String, String>) -> Vec<String> {
+    let name = source(&GATEWAY, &gateway.object);
+    if let Some(fault) = gateway.refusal.as_ref().or(gateway.invalid_policy.as_ref()) {
+        return vec![format!("{name}: {}", fault.message)];
+    }
+    if let Some(why) = refused.get(&name) {
+        return vec![format!("{name}: the servers refuse its entries: {why}")];
+    }
+    if gateway.policy.sources.is_closed() {
+        return vec![format!("{name}: a TrafficPolicy refuses all addresses: change its sourceRanges")];
+    }
+    Vec::new()
+}
