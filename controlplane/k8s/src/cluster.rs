@@ -52,6 +52,45 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Adds an object to the table that the watch of its kind would fill. Returns whether there is such a table.
+    pub(crate) fn add(&mut self, kind: &str, object: Object) -> bool {
+        fn insert<T>(table: &mut Table<T>, key: Key, row: T) {
+            table.insert(key, Arc::new(row));
+        }
+
+        let key = object.key();
+        let mut custom = CUSTOM_KINDS.iter().map(|custom| custom.resource).chain([TRAFFIC_POLICY]);
+        if let Some(custom) = custom.find(|custom| custom.kind == kind) {
+            insert(self.custom.entry(custom).or_default(), key, object);
+            return true;
+        }
+        if let Some(route) = [HTTP_ROUTE, GRPC_ROUTE, TLS_ROUTE, TCP_ROUTE].into_iter().find(|route| route.kind == kind)
+        {
+            insert(self.routes.entry(route).or_default(), key, object.into_typed());
+            return true;
+        }
+
+        match kind {
+            "Pod" => insert(&mut self.pods, key, Pod::read(&object.into_typed())),
+            "Namespace" => insert(&mut self.namespaces, key, object),
+            "ServiceAccount" => insert(&mut self.accounts, key, object),
+            "Service" => insert(&mut self.services, key, object.into_typed()),
+            "Node" => insert(&mut self.nodes, key, lenient::decode(&object.status)),
+            "GatewayClass" => insert(&mut self.gateway_classes, key, object.into_typed()),
+            "Gateway" => insert(&mut self.gateways, key, object.into_typed()),
+            "BackendTLSPolicy" => insert(&mut self.tls_policies, key, object.into_typed()),
+            "IngressClass" => insert(&mut self.ingress_classes, key, object.into_typed()),
+            "Ingress" => insert(&mut self.ingresses, key, object.into_typed()),
+            "ReferenceGrant" => insert(&mut self.grants, key, object.into_typed()),
+            "EndpointSlice" => {
+                insert(&mut self.slices, key.clone(), Slice::read(&object));
+                insert(&mut self.synced_slices, key, object);
+            }
+            _ => return false,
+        }
+        true
+    }
+
     /// The resources of one of weft's own kinds.
     pub(crate) fn resources(&self, kind: &CustomKind) -> impl Iterator<Item = &Arc<Object>> + use<'_> {
         self.custom.get(&kind.resource).into_iter().flat_map(Table::values)

@@ -39,6 +39,7 @@ mod openings;
 mod owners;
 mod pod;
 mod pod_tokens;
+pub mod prediction;
 pub mod prober;
 mod report;
 mod resync;

@@ -1,17 +1,11 @@
 //! Settings and clusters for the tests of values.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::config::kinds::CUSTOM_KINDS;
-use crate::kubernetes::resource::{ROUTING_KINDS, TRAFFIC_POLICY};
-use crate::kubernetes::watch::Table;
-use crate::kubernetes::{Key, Object};
-use crate::lenient;
-use crate::pod::Pod;
+use crate::kubernetes::Object;
 use crate::settings::Settings;
 
 pub(crate) fn repository() -> PathBuf {
@@ -33,14 +27,18 @@ pub(crate) fn documents(yaml: &str) -> Vec<Value> {
     documents.filter(|document| !document.is_null()).collect()
 }
 
-/// The settings that the chart writes with its default values, and with the sync turned on.
-pub(crate) fn settings() -> Settings {
+/// The settings that the chart writes with its default values.
+pub(crate) fn default_settings_of_chart() -> String {
     let rendered =
         std::fs::read_to_string(repository().join("controlplane/tests/deploy/helm/values/default.golden.yaml"))
             .unwrap();
     let documents = documents(&rendered);
-    let written = documents.iter().find_map(|document| document["data"]["settings.json"].as_str());
-    let mut settings = Settings::parse(written.unwrap()).unwrap();
+    documents.iter().find_map(|document| document["data"]["settings.json"].as_str()).unwrap().to_owned()
+}
+
+/// These settings with the sync turned on.
+pub(crate) fn settings() -> Settings {
+    let mut settings = Settings::parse(&default_settings_of_chart()).unwrap();
     settings.sync.to_catalog = true;
     settings
 }
@@ -59,44 +57,9 @@ pub(crate) fn cluster_of(documents: Vec<Value>) -> Cluster {
     for (second, mut document) in (0..).zip(documents) {
         document["metadata"]["creationTimestamp"] = json!(jiff::Timestamp::from_second(second).unwrap());
         let kind = text(&document["kind"]).to_owned();
-        add(&mut cluster, &kind, serde_json::from_value(document).unwrap());
+        assert!(cluster.add(&kind, serde_json::from_value(document).unwrap()), "{kind}");
     }
     cluster
-}
-
-/// Adds an object to the table that the watch of its kind would fill.
-fn add(cluster: &mut Cluster, kind: &str, object: Object) {
-    let key = object.key();
-    if let Some(custom) = CUSTOM_KINDS.iter().find(|custom| custom.resource.kind == kind) {
-        return insert(cluster.custom.entry(custom.resource).or_default(), key, object);
-    }
-
-    match kind {
-        "Pod" => insert(&mut cluster.pods, key, Pod::read(&object.into_typed())),
-        "Namespace" => insert(&mut cluster.namespaces, key, object),
-        "ServiceAccount" => insert(&mut cluster.accounts, key, object),
-        "Service" => insert(&mut cluster.services, key, object.into_typed()),
-        "Node" => insert(&mut cluster.nodes, key, lenient::decode(&object.status)),
-        "GatewayClass" => insert(&mut cluster.gateway_classes, key, object.into_typed()),
-        "Gateway" => insert(&mut cluster.gateways, key, object.into_typed()),
-        "BackendTLSPolicy" => insert(&mut cluster.tls_policies, key, object.into_typed()),
-        "TrafficPolicy" => insert(cluster.custom.entry(TRAFFIC_POLICY).or_default(), key, object),
-        "IngressClass" => insert(&mut cluster.ingress_classes, key, object.into_typed()),
-        "Ingress" => insert(&mut cluster.ingresses, key, object.into_typed()),
-        "ReferenceGrant" => insert(&mut cluster.grants, key, object.into_typed()),
-        "EndpointSlice" => {
-            insert(&mut cluster.slices, key.clone(), crate::slices::Slice::read(&object));
-            insert(&mut cluster.synced_slices, key, object);
-        }
-        _ => {
-            let route = ROUTING_KINDS.into_iter().find(|route| route.kind == kind).expect("a known kind");
-            insert(cluster.routes.entry(route).or_default(), key, object.into_typed());
-        }
-    }
-}
-
-fn insert<T>(table: &mut Table<T>, key: Key, row: T) {
-    table.insert(key, Arc::new(row));
 }
 
 /// The items of a list; none if the value is missing.

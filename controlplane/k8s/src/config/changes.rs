@@ -10,7 +10,7 @@ use crate::settings::Settings;
 
 impl Entries<'_> {
     /// The whole entries with their sources: the wanted ones, and those whose owner or heirs change.
-    pub(super) fn writes(&self, settings: &Settings) -> impl Iterator<Item = (&EntryKey, &str, Value)> {
+    pub(crate) fn writes(&self, settings: &Settings) -> impl Iterator<Item = (&EntryKey, &str, Value)> {
         let wanted =
             self.wanted.iter().map(|(key, wanted)| (key, wanted.source.as_str(), self.whole(settings, key, wanted)));
 

@@ -7,7 +7,7 @@ use weft_mesh::plan::{self, GatewayPart, ListenerForm, SharedHost};
 use weft_mesh::request::Request;
 use weft_mesh::routing::{Action, Handling as Decided, MILLION, RedirectPath, Rewrite, Route, Routing, decide};
 use weft_mesh::{Mesh, Part, ProxyId, Scope};
-use weft_model::catalog::{Node, Service, ServiceKind, settle_ports};
+use weft_model::catalog::{Node, Service, ServiceKind};
 use weft_model::config_entry::{ApiGatewayListener, ConfigEntry, Kind, Protocol};
 use weft_model::discovery_chain::{Client, digest};
 use weft_model::intention::DefaultPolicy;
@@ -43,21 +43,6 @@ pub(crate) fn namespace(name: &str) -> Value {
     json!({"kind": "Namespace", "metadata": {"name": name, "labels": {"weft.internal/inject": "enabled", "name": name}}})
 }
 
-fn registered(instance: &crate::catalog::Instance, is_ready: bool) -> [TxnOp; 3] {
-    let verb = CatalogVerb::Set;
-    let (node, id) = &instance.slot;
-    let mut service: Box<Service> = serde_json::from_str(&instance.service).unwrap();
-    settle_ports(&mut service.port, &mut service.ports, true, &mut weft_model::Faults::default());
-    let status = if is_ready { "passing" } else { "critical" };
-    let check = json!({"node": node, "id": id, "name": id, "status": status, "service_id": id, "service_name": "",
-        "kind": "", "definition_public": false});
-    [
-        TxnOp::Node { verb, node: Node { name: node.into(), address: "10.0.0.1".into(), ..Node::default() }.into() },
-        TxnOp::Service { verb, node: node.into(), service },
-        TxnOp::Check { verb, check: serde_json::from_value(check).unwrap() },
-    ]
-}
-
 pub(super) fn mesh() -> Mesh {
     Mesh::new(Scope {
         datacenter: "dc1".into(),
@@ -82,7 +67,9 @@ impl Planned {
         let mut pods = Pods::default();
         let mut catalog = Vec::new();
         pods.update(&settings, cluster.clone(), |key, own| {
-            catalog.extend(own.instances.iter().flat_map(|instance| registered(instance, cluster.pods[key].is_ready)));
+            catalog.extend(
+                own.instances.iter().flat_map(|instance| instance.operations(cluster.pods[key].is_ready).unwrap()),
+            );
         });
         let key = |entry: &Value| (Kind::parse(text(&entry["Kind"])).unwrap(), text(&entry["Name"]).to_owned());
         let stored: Stored =

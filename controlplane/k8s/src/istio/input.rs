@@ -10,7 +10,7 @@ use super::output::CONVERTED_LABEL;
 use super::{ConvertError, Options, Remark, Severity};
 use crate::kubernetes::api::{PodSpec, PortRef, Service, ServicePort};
 use crate::kubernetes::resource::GATEWAY_API;
-use crate::kubernetes::{Key, Labels, Object, Resource};
+use crate::kubernetes::{Key, Labels, Object};
 use crate::lenient;
 use crate::names::{GATEWAY_LABEL, INJECT_LABEL, NAMESPACE_KEY};
 use crate::pod::annotations::SERVICE_NAME;
@@ -18,7 +18,6 @@ use crate::pod::{PROXY_CONTAINER, from_istio};
 
 pub(super) const NETWORKING: &str = "networking.istio.io";
 pub(super) const SECURITY: &str = "security.istio.io";
-pub(super) const CRON_JOB: Resource = Resource { group: "batch", version: "v1", kind: "CronJob", plural: "cronjobs" };
 
 const ISTIO_PROXY: &str = "istio-proxy";
 const CONVERTED_KINDS: [&str; 7] = [

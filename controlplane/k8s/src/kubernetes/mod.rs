@@ -107,6 +107,30 @@ impl Kubernetes {
         Ok(self.read::<List>(&path).await?.items)
     }
 
+    /// Adds the objects of a kind with all their fields, and returns whether the cluster has that kind.
+    pub(crate) async fn list_documents(
+        &self,
+        resource: &Resource,
+        namespace: &str,
+        objects: &mut Vec<Value>,
+    ) -> Result<bool, Error> {
+        let mut next = String::new();
+        loop {
+            let path = format!("{}?limit=500&continue={}", resource.path(namespace), encode(&next));
+            let Some(page) = unless(StatusCode::NOT_FOUND, self.read::<Value>(&path).await)? else {
+                return Ok(false);
+            };
+            for item in page["items"].as_array().into_iter().flatten() {
+                objects.push(resource.typed(item.clone()));
+            }
+
+            page["metadata"]["continue"].as_str().unwrap_or_default().clone_into(&mut next);
+            if next.is_empty() {
+                return Ok(true);
+            }
+        }
+    }
+
     /// Reads a pod. `None` if it does not exist.
     pub(crate) async fn pod(&self, key: &Key) -> Result<Option<PodObject>, Error> {
         Ok(self.get(&resource::POD, key).await?.map(Object::into_typed))

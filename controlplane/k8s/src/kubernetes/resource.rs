@@ -32,6 +32,7 @@ pub(crate) const RESOURCE_QUOTA: Resource = v1("", "ResourceQuota", "resourcequo
 pub(crate) const SECRET: Resource = v1("", "Secret", "secrets");
 pub(crate) const SERVICE: Resource = v1("", "Service", "services");
 pub(crate) const SERVICE_ACCOUNT: Resource = v1("", "ServiceAccount", "serviceaccounts");
+pub(crate) const CRON_JOB: Resource = Resource { group: "batch", version: "v1", kind: "CronJob", plural: "cronjobs" };
 pub(crate) const DAEMON_SET: Resource = v1("apps", "DaemonSet", "daemonsets");
 pub(crate) const DEPLOYMENT: Resource = v1("apps", "Deployment", "deployments");
 pub(crate) const STATEFUL_SET: Resource = v1("apps", "StatefulSet", "statefulsets");

@@ -9,28 +9,45 @@ use weft_client::failure::{CommandResult, DONE, FAILED, Failure};
 use weft_client::{non_empty, tell};
 use weft_k8s::Kubernetes;
 use weft_k8s::check::{self, Line};
+use weft_k8s::prediction::{self, Outcome, Prediction};
 use weft_model::GoDuration;
+use weft_model::names::namespace::DEFAULT;
 
 use super::ContextFlag;
 use super::calls::{self, Depth};
+use crate::document::manifests;
 use crate::output::{self, Format, FormatFlag, printable};
 
 /// The number of details that are printed for one check.
 const DETAILS_MAX: usize = 10;
 
+/// The exit code if proposed objects leave something closed.
+const CLOSED: u8 = 2;
+
 /// Check the cluster, the control plane and the pods of the mesh, and say how to fix each problem
 ///
 /// The checks include "weft lint" and "weft verify". The exit code is 1 if a check fails. Warnings do not change it.
+///
+/// The output ends with a prediction for each Gateway, route, Ingress and workload: it works, is closed, or is open to all
+/// callers. The controller's own code makes it, as if all pods restarted and every Ingress had the class weft. With --file,
+/// only the predictions are printed, and the exit code is 2 if something is closed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   weft k8s check --pre                 # before the installation
   weft k8s check
-  weft k8s check --wait 5m             # after helm install")]
+  weft k8s check --wait 5m             # after helm install
+  weft k8s check -f manifests/         # before kubectl apply")]
 pub(crate) struct Check {
     /// Check only whether weft can be installed
     #[arg(long)]
     pre: bool,
+    /// Predict the effect of these objects instead: a YAML or JSON file, a folder, or - for standard input
+    #[arg(long, short = 'f', value_name = "PATH", conflicts_with_all = ["pre", "no_probes", "wait"])]
+    file: Vec<String>,
+    /// Predict for a new installation with default values, and assume that missing Secrets exist
+    #[arg(long, requires = "file", conflicts_with = "context")]
+    no_cluster: bool,
     /// Skip the probes of "weft verify", which take long in a large mesh
     #[arg(long)]
     no_probes: bool,
@@ -48,6 +65,10 @@ pub(crate) struct Check {
 
 impl Check {
     pub(super) async fn run(&self, env: &Env) -> CommandResult {
+        if !self.file.is_empty() {
+            return self.predict().await;
+        }
+
         let kubernetes = self.context.connect().await?;
         let lines = if self.pre {
             check::before_installing(&kubernetes).await
@@ -55,11 +76,43 @@ impl Check {
             let depth = if self.no_probes { Depth::Lint } else { Depth::Probes };
             until_healthy(&kubernetes, non_empty(&self.namespace), self.wait.0, depth, env).await
         };
+
+        let mut predictions = Vec::new();
+        if !self.pre && !has_failed(&lines) {
+            match prediction::in_cluster(&kubernetes, non_empty(&self.namespace), Vec::new(), DEFAULT).await {
+                Ok(found) => predictions = found,
+                Err(error) => tell!("There are no predictions: {}", printable(&error.to_string())),
+            }
+        }
+
         match self.format.format {
-            Format::Pretty => output::print(&text(&lines))?,
+            Format::Pretty => output::print(&(text(&lines) + &predictions_text(&predictions)))?,
             Format::Json => output::print_json(&lines.iter().map(row).collect())?,
         }
         Ok(if has_failed(&lines) { FAILED } else { DONE })
+    }
+
+    async fn predict(&self) -> CommandResult {
+        let mut objects = Vec::new();
+        for path in &self.file {
+            manifests::load(path, &mut objects)?;
+        }
+
+        let weft_namespace = non_empty(&self.namespace);
+        let predictions = if self.no_cluster {
+            prediction::without_cluster(objects, DEFAULT, weft_namespace.unwrap_or("weft"))
+        } else {
+            prediction::in_cluster(&self.context.connect().await?, weft_namespace, objects, DEFAULT).await
+        };
+        let predictions = predictions.map_err(Failure::new)?;
+
+        match self.format.format {
+            Format::Pretty if predictions.is_empty() => tell!("There is no entrance, and no workload in the mesh"),
+            Format::Pretty => output::print(&predictions_text(&predictions))?,
+            Format::Json => output::print_json(&predictions.iter().map(prediction_row).collect())?,
+        }
+        let has_closed = predictions.iter().any(|prediction| prediction.outcome == Outcome::Closed);
+        Ok(if has_closed { CLOSED } else { DONE })
     }
 }
 
@@ -129,6 +182,18 @@ pub(super) fn text(lines: &[Line]) -> String {
         }
     }
     text
+}
+
+pub(super) fn predictions_text(predictions: &[Prediction]) -> String {
+    if predictions.is_empty() {
+        return String::new();
+    }
+    let lines = predictions.iter().map(|prediction| format!("  {}\n", printable(&prediction.to_string())));
+    format!("Entrances and workloads\n{}", lines.collect::<String>())
+}
+
+fn prediction_row(Prediction { outcome, kind, name, details }: &Prediction) -> serde_json::Value {
+    json!({"Kind": kind, "Name": name, "Result": outcome.as_str(), "Details": details})
 }
 
 fn row(line: &Line) -> serde_json::Value {
