@@ -177,7 +177,7 @@ impl<'a> Servers<'a> {
         let view = StateView::new(&self.state);
         let networks = view.network_rules(service);
         let open = |who: &str| {
-            let remedy = format!("to close it, run \"weft protect --kubernetes --namespace {namespace}\"");
+            let remedy = format!("to close it, run \"weft protect --kubernetes {namespace}\"");
             (Outcome::Open, Some(format!("{who} can call {service}: {remedy}")))
         };
 
