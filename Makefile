@@ -220,7 +220,7 @@ fuzz-api: setup ## send randomly mutated API requests, one run per seed; SEEDS=0
 bench: setup ## run short benchmarks of the release build and Envoy; HAProxy, etcd and Consul if on PATH
 	@scripts/build-optimized.sh weft weft-bench
 	@$(ENV); built=$$CARGO_TARGET_DIR/release; etcd=$$(command -v etcd || true); consul=$$(command -v consul || true); \
-	    WEFT_ENVOY=$$(scripts/envoy.sh); export WEFT_ENVOY; \
+	    WEFT_ENVOY=$$(scripts/envoy.sh); WEFT_GRPC_CHAIN=$$(scripts/grpc-go.sh)/chain; export WEFT_ENVOY WEFT_GRPC_CHAIN; \
 	    $$built/weft-bench --short --weft $$built/weft $${etcd:+--etcd $$etcd} $${consul:+--consul $$consul} all
 
 compare: setup ## measure both proxies and the store in turns with the last release, and fail on a loss of 5 %; CLIENTS=1,64

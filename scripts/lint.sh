@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Lints the shell scripts with shellcheck, the workflows with actionlint and the Python files with ruff, and checks the
 # types of bad-days and of Python files other than tests with mypy. lint-exempt.txt lists the files that are left out.
-# `make clients`, grpc-interop.sh and ocicni.sh run `go vet`, and grpc-interop.sh runs `javac -Xlint:all -Werror`.
+# `make clients`, grpc-go.sh and ocicni.sh run `go vet`, and grpc-interop.sh runs `javac -Xlint:all -Werror`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 source scripts/env.sh

@@ -10,6 +10,9 @@ pub(crate) fn check(bench: &Bench, prefix: &str) -> anyhow::Result<()> {
     if matches!(bench, Bench::Proxy | Bench::Compare(_) | Bench::All) {
         names.extend(proxy::case_names());
     }
+    if matches!(bench, Bench::Chain(_) | Bench::All) {
+        names.extend(proxy::chain::case_names());
+    }
     if matches!(bench, Bench::Gateway(_) | Bench::All) {
         names.extend(proxy::gateway::case_names());
     }

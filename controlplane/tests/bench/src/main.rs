@@ -26,10 +26,12 @@ mod scale;
 mod stats;
 mod store;
 mod wake;
+mod work;
 mod write;
 
 use std::path::PathBuf;
 
+use anyhow::Context;
 use clap::{Parser, Subcommand};
 
 use cluster::Product;
@@ -46,7 +48,7 @@ struct Arguments {
     /// Path of an etcd binary to measure too
     #[arg(long, global = true)]
     etcd: Option<PathBuf>,
-    /// Path of an Envoy binary to run in `proxy`, `gateway` and `mesh`
+    /// Path of an Envoy binary to run in `proxy`, `chain`, `gateway` and `mesh`
     #[arg(long, global = true, env = "WEFT_ENVOY")]
     envoy: Option<PathBuf>,
     /// Skip weft in `store`, `failover`, `footprint` and `gateway`
@@ -55,7 +57,7 @@ struct Arguments {
     /// Run fewer and shorter measurements
     #[arg(long, global = true)]
     short: bool,
-    /// Run only the cases of `store`, `proxy`, `gateway` and `compare` whose names start with this prefix
+    /// Run only the cases of `store`, `proxy`, `chain`, `gateway` and `compare` whose names start with this prefix
     #[arg(long, global = true, default_value = "")]
     case: String,
     /// Number of servers [default: 3 in `store`, 1 in `mesh`]
@@ -94,6 +96,9 @@ enum Bench {
     /// HAProxy if it is on PATH. `--case reporting` measures instead what reports of calls and refusals cost an Envoy,
     /// and `--case names` what names on refusals cost it
     Proxy,
+    /// Measure three grpc-go services in a chain at light load: without a mesh, with the built-in proxy, Envoy, and HAProxy if it
+    /// is on PATH. With `perf` on PATH, it also counts the system calls of the sidecars
+    Chain(proxy::chain::Options),
     /// Measure calls through a mesh gateway and an API gateway, and the time until a new route answers: the built-in proxy,
     /// Envoy, and HAProxy if it is on PATH
     Gateway(proxy::gateway::Options),
@@ -141,6 +146,14 @@ async fn main() -> anyhow::Result<()> {
     }
     if run(&Bench::Proxy) {
         proxy::run(&arguments.weft, arguments.envoy.as_deref(), &arguments.case, arguments.short).await?;
+    }
+    if let Bench::Chain(options) = &arguments.bench {
+        let service = options.service.as_deref().context("chain needs --service")?;
+        proxy::chain::run(&arguments, service).await?;
+    } else if matches!(arguments.bench, Bench::All)
+        && let Some(service) = proxy::chain::Options::parse_from(["chain"]).service
+    {
+        proxy::chain::run(&arguments, &service).await?;
     }
     if let Bench::Gateway(options) = &arguments.bench {
         proxy::gateway::run(&arguments, options).await?;

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::entry::Entry;
 use super::pair::Pair;
 use super::{Protocol, http1, http2};
-use crate::stats::Times;
+use crate::stats::{self, Times};
 
 /// The size of a response body in bytes.
 pub(super) const ANSWER: usize = 1024;
@@ -55,11 +55,7 @@ pub(super) struct ProxyResults {
 
 impl ProxyResults {
     pub(super) fn medians(runs: &[Self]) -> Self {
-        let median = |of: fn(&Self) -> f64| {
-            let mut values: Vec<_> = runs.iter().map(of).collect();
-            values.sort_unstable_by(f64::total_cmp);
-            values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
-        };
+        let median = |of: fn(&Self) -> f64| stats::median(runs.iter().map(of));
         Self {
             per_second: median(|run| run.per_second),
             p50: median(|run| run.p50),

@@ -3,6 +3,7 @@
 //! so that other processes of the machine affect all of them.
 
 pub(crate) mod backend;
+pub(crate) mod chain;
 mod cores;
 mod entry;
 pub(crate) mod envoy;

@@ -18,7 +18,7 @@ use crate::http::Connection;
 use crate::stats;
 
 /// The time limit for the first successful call through a new pair of sidecars.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The proxy to measure.
 #[derive(Clone)]
@@ -78,16 +78,21 @@ pub(super) struct Pair {
     pub(super) idle_mib: f64,
 }
 
-impl Pair {
-    /// Starts the sidecars of a service and its caller, and waits for a successful call.
-    pub(super) async fn start(
+/// The commands that start the sidecars of a service and of its caller, and the address that the caller uses.
+pub(super) struct Sidecars {
+    pub(super) commands: Vec<Command>,
+    pub(super) entry: SocketAddr,
+}
+
+impl Sidecars {
+    /// Writes the configuration for the service `name`, to the agent or to files.
+    pub(super) async fn prepare(
         setup: &BenchSetup<'_>,
         kind: &ProxyKind,
-        protocol: Protocol,
-        backend: SocketAddr,
+        name: &str,
+        (protocol, backend): (Protocol, SocketAddr),
         home: &Path,
     ) -> anyhow::Result<Self> {
-        let name = format!("{}-{}", protocol.name(), kind.name());
         let caller = format!("{name}-caller");
         let [entry, public, unused] = std::array::from_fn(|_| free_port());
         let mut api = Connection::open(setup.agent.http).await?;
@@ -121,17 +126,32 @@ impl Pair {
                 api.put("/v1/config", &json!({"Kind": "service-intentions", "Name": name, "Sources": sources})).await?;
                 let upstreams = json!([{"DestinationName": name, "LocalBindPort": entry}]);
                 for (name, port, public, upstreams) in
-                    [(&name, backend.port(), public, json!([])), (&caller, 9, unused, upstreams)]
+                    [(name, backend.port(), public, json!([])), (caller.as_str(), 9, unused, upstreams)]
                 {
                     let sidecar = json!({"Port": public, "Checks": [], "Proxy": {"Upstreams": upstreams}});
                     let service = json!({"Name": name, "Port": port, "Connect": {"SidecarService": sidecar}});
                     api.put("/v1/agent/service/register", &service).await?;
                 }
                 let sidecar = |service: &str| command(setup, kind, (service, &["--sidecar-for", service]), home);
-                vec![sidecar(&name)?, sidecar(&caller)?]
+                vec![sidecar(name)?, sidecar(&caller)?]
             }
         };
-        Self::of(setup, (name, commands), (protocol, Entry::plain(loopback(entry))), home).await
+        Ok(Self { commands, entry: loopback(entry) })
+    }
+}
+
+impl Pair {
+    /// Starts the sidecars of a service and its caller, and waits for a successful call.
+    pub(super) async fn start(
+        setup: &BenchSetup<'_>,
+        kind: &ProxyKind,
+        protocol: Protocol,
+        backend: SocketAddr,
+        home: &Path,
+    ) -> anyhow::Result<Self> {
+        let name = format!("{}-{}", protocol.name(), kind.name());
+        let Sidecars { commands, entry } = Sidecars::prepare(setup, kind, &name, (protocol, backend), home).await?;
+        Self::of(setup, (name, commands), (protocol, Entry::plain(entry)), home).await
     }
 
     /// Starts proxies, and waits for a successful call.
