@@ -9,7 +9,7 @@ use weft_testkit::seeded;
 
 use super::frame::{self, Code, Kind, flag};
 use super::hpack::Encoder;
-use super::session::{PREFACE, ResetCause, Session};
+use super::session::{PREFACE, PROBING_PING, ResetCause, Session};
 
 /// The time stands still in these tests.
 static NOW: LazyLock<Instant> = LazyLock::new(Instant::now);
@@ -259,6 +259,47 @@ fn a_ping_for_each_message_is_no_flood() {
         server.take_output(false);
     }
     assert!(!server.is_draining);
+}
+
+/// The payloads of the PINGs that the session answers in its output.
+fn answered_pings(session: &mut Session) -> Vec<Vec<u8>> {
+    let output = session.take_output(false);
+    let mut rest = output.as_slice();
+    let mut payloads = Vec::new();
+    while let Ok(Some(frame)) = frame::Frame::read(rest) {
+        if frame.kind == Kind::Ping && frame.has(flag::ACK) {
+            payloads.push(frame.payload.to_vec());
+        }
+        rest = &rest[frame::HEAD + frame.payload.len()..];
+    }
+    payloads
+}
+
+#[test]
+fn a_bandwidth_probe_is_answered_with_data_after_small_messages_and_immediately_after_large_ones() {
+    let mut server = server();
+    let probe = frame(Kind::Ping, 0, 0, &PROBING_PING);
+    server.write_head(1, b"HTTP/1.1 200 OK\r\n\r\n", false);
+
+    server.receive(&probe, *NOW);
+    for _ in 0..15 {
+        server.send(1, vec![0; 1024], false);
+        assert_eq!(answered_pings(&mut server).len(), 0);
+    }
+    server.send(1, vec![0; 20_000], false);
+    assert_eq!(answered_pings(&mut server), [PROBING_PING]);
+
+    server.receive(&probe, *NOW);
+    assert_eq!(answered_pings(&mut server), [PROBING_PING]);
+}
+
+#[test]
+fn a_keepalive_does_not_wait_for_a_bandwidth_probe_and_no_ping_stays_without_its_answer() {
+    let mut server = server();
+    let pings = [PROBING_PING, PROBING_PING, [0; 8]];
+
+    server.receive(&pings.map(|payload| frame(Kind::Ping, 0, 0, &payload)).concat(), *NOW);
+    assert_eq!(answered_pings(&mut server), pings);
 }
 
 #[test]

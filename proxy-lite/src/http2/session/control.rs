@@ -1,5 +1,6 @@
 //! HTTP/2 frames that concern the connection itself: settings, pings and flow control windows.
 
+use super::bandwidth_probe::PROBING_PING;
 use super::input::{MEASURING_PING, STREAM_WINDOW};
 use super::receive::Fault;
 use super::{CONNECTION_WINDOW, DRAIN_PING, HEAD_MAX, Session, WINDOW_FIRST, WINDOW_MAX};
@@ -96,7 +97,11 @@ impl Session {
         }
 
         self.guard.useless(1);
-        if !frame.has(flag::ACK) {
+        if !frame.has(flag::ACK) && frame.payload == PROBING_PING {
+            self.probe.receive(&mut self.output);
+        } else if !frame.has(flag::ACK) {
+            // The answers keep the order of their PINGs.
+            self.probe.answer(&mut self.output);
             frame::head(&mut self.output, 8, Kind::Ping, flag::ACK, 0);
             self.output.extend_from_slice(frame.payload);
         } else if frame.payload == DRAIN_PING && self.goaways == 1 {

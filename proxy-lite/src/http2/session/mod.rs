@@ -1,5 +1,6 @@
 //! The state of an HTTP/2 connection without IO: its streams from their beginning to their end, and its own end.
 
+mod bandwidth_probe;
 mod control;
 mod flood;
 mod input;
@@ -13,6 +14,9 @@ use std::task::Waker;
 
 use tokio::time::Instant;
 
+use bandwidth_probe::BandwidthProbe;
+#[cfg(test)]
+pub(super) use bandwidth_probe::PROBING_PING;
 use flood::FloodGuard;
 use input::Growth;
 #[cfg(test)]
@@ -112,6 +116,7 @@ pub(crate) struct Session {
     /// The number of bytes received since the last WINDOW_UPDATE for the connection.
     taken: u32,
     growth: Growth,
+    probe: BandwidthProbe,
     guard: FloodGuard,
     silence: Silence,
     /// No new streams are opened on the connection.
@@ -180,6 +185,7 @@ impl Session {
             sends: WINDOW_FIRST.into(),
             taken: 0,
             growth: Growth::new(now),
+            probe: BandwidthProbe::default(),
             guard: FloodGuard::new(now),
             silence: Silence::new(keepalive, now),
 

@@ -221,6 +221,7 @@ impl Session {
                     buffer::reserve(&mut self.output, free);
                 }
                 buffer::prepare(&mut self.output);
+                self.probe.count(length, &mut self.output);
                 frame::head(&mut self.output, length, Kind::Data, if has_ended { flag::END_STREAM } else { 0 }, id);
                 buffer::append(&mut self.output, data);
             }

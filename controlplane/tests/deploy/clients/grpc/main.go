@@ -1,6 +1,6 @@
 // Makes round trips on one stream to grpc-go's interop server, each after the answer to the one before:
 // busy-stream HOST:PORT COUNT. With its default options, grpc-go estimates the window with a PING whenever data arrives
-// and no PING is open, so the sidecars of both ends get about one PING for each message.
+// and no PING is open, so an Envoy gets about one PING for each message.
 package main
 
 import (
