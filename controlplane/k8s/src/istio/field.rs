@@ -18,6 +18,7 @@ pub(super) struct Source {
     /// The paths of the values that were read with the right type.
     read: RefCell<BTreeSet<String>>,
     remarks: RefCell<Vec<Remark>>,
+    why_needless: RefCell<Option<String>>,
 }
 
 /// A value in a [`Source`]. A missing value is empty. So is one of the wrong type, which is also reported.
@@ -30,8 +31,14 @@ pub(super) struct Field<'a> {
 
 impl Source {
     pub(super) fn new(kind: &str, key: Key, document: Value) -> Self {
-        let source =
-            Self { kind: kind.to_owned(), key, document, read: RefCell::default(), remarks: RefCell::default() };
+        let source = Self {
+            kind: kind.to_owned(),
+            key,
+            document,
+            read: RefCell::default(),
+            remarks: RefCell::default(),
+            why_needless: RefCell::default(),
+        };
         for name in ["apiVersion", "kind", "metadata", "status"] {
             source.root().get(name).skip();
         }
@@ -44,6 +51,28 @@ impl Source {
 
     pub(super) fn spec(&self) -> Field<'_> {
         self.root().get("spec")
+    }
+
+    /// Says that weft needs no resource for the object. A worse finding overrides that.
+    pub(super) fn mark_needless(&self, why: &str) {
+        self.spec().note(&format!("the object is needless: {why}"));
+        self.why_needless.replace(Some(why.to_owned()));
+    }
+
+    /// Like [`Self::mark_needless`], for an object whose fields do not matter.
+    pub(super) fn skip_as_needless(&self, why: &str) {
+        self.root().skip();
+        self.mark_needless(why);
+    }
+
+    pub(super) fn why_needless(&self) -> Option<String> {
+        self.why_needless.borrow().clone()
+    }
+
+    pub(super) fn reasons(&self, severity: Severity) -> Vec<String> {
+        let remarks = self.remarks.borrow();
+        let of_severity = remarks.iter().filter(|remark| remark.severity == severity);
+        of_severity.map(|remark| format!("{}: {}", remark.field, remark.message)).collect()
     }
 
     pub(super) fn take_remarks(&self) -> Vec<Remark> {
@@ -157,6 +186,11 @@ impl<'a> Field<'a> {
 
     pub(super) fn note(&self, message: &str) {
         self.remark(Severity::Note, message);
+    }
+
+    /// Reports that the value is converted, but restricts more or works differently.
+    pub(super) fn narrow(&self, message: &str) {
+        self.remark(Severity::Narrower, message);
     }
 
     /// Reports that the value as a whole is not converted.

@@ -2,36 +2,40 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use weft_model::names::namespace::DEFAULT;
 
 use super::field::{Field, Source};
+use super::injection::{Injection, Proxy, patch_command};
+use super::mesh_config::{MeshConfig, installed_gateways};
 use super::output::CONVERTED_LABEL;
-use super::{ConvertError, Options, Remark, Severity};
-use crate::kubernetes::api::{PodSpec, PortRef, Service, ServicePort};
+use super::workload::{Workload, find_owners};
+use super::{ConvertError, ObjectName, Options, Remark, Severity};
+use crate::kubernetes::api::Service;
 use crate::kubernetes::resource::GATEWAY_API;
 use crate::kubernetes::{Key, Labels, Object};
 use crate::lenient;
-use crate::names::{GATEWAY_LABEL, INJECT_LABEL, NAMESPACE_KEY};
-use crate::pod::annotations::SERVICE_NAME;
-use crate::pod::{PROXY_CONTAINER, from_istio};
+use crate::names::NAMESPACE_KEY;
+use crate::pod::annotations::{INJECT, SERVICE_NAME};
+use crate::pod::from_istio;
 
 pub(super) const NETWORKING: &str = "networking.istio.io";
 pub(super) const SECURITY: &str = "security.istio.io";
 
-const ISTIO_PROXY: &str = "istio-proxy";
-const CONVERTED_KINDS: [&str; 7] = [
-    "VirtualService",
-    "DestinationRule",
-    "ServiceEntry",
-    "Gateway",
-    "AuthorizationPolicy",
-    "PeerAuthentication",
-    "RequestAuthentication",
+const SECURITY_KINDS: [&str; 3] = ["AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication"];
+const TRAFFIC_KINDS: [&str; 5] = ["VirtualService", "DestinationRule", "ServiceEntry", "Gateway", "Sidecar"];
+/// The kinds that change no call, each with what replaces it.
+const NEEDLESS_KINDS: [(&str, &str); 3] = [
+    ("Telemetry", "weft always has metrics; for access logs and traces, set accessLogs and tracing in ProxyDefaults"),
+    ("ProxyConfig", "it tunes Istio's Envoy; weft's chart and pod annotations size the proxies"),
+    ("IstioOperator", "it installs Istio; the converter reads its mesh configuration and its ingress gateways"),
 ];
 
 pub(super) struct Input<'a> {
     pub(super) options: &'a Options,
+    pub(super) mesh: MeshConfig,
+    /// The namespace whose policies apply to the whole mesh.
+    pub(super) root_namespace: String,
     /// Istio's objects, the oldest first.
     pub(super) sources: Vec<Source>,
     pub(super) services: Vec<Service>,
@@ -40,93 +44,33 @@ pub(super) struct Input<'a> {
     pub(super) api_gateways: Vec<Object>,
     /// The remarks about objects that are not Istio's.
     pub(super) remarks: Vec<Remark>,
-    /// The namespaces that are known to be in neither mesh.
-    unmeshed: BTreeSet<String>,
-}
-
-/// Pods with the same labels, account and ports.
-#[derive(Clone, Default, PartialEq)]
-pub(super) struct Workload {
-    pub(super) account: Key,
-    pub(super) labels: Labels,
-    pub(super) ports: Vec<Port>,
-    /// Whether the pods run nothing but Istio's proxy.
-    pub(super) is_gateway: bool,
-}
-
-#[derive(Clone, PartialEq)]
-pub(super) struct Port {
-    pub(super) number: u16,
-    pub(super) name: String,
-    /// `None` if no Service leads to the port.
-    pub(super) protocol: Option<Protocol>,
-}
-
-/// What a Service declares about a port.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Protocol {
-    /// HTTP, with weft's name for its variant.
-    Http(&'static str),
-    Tcp,
-    /// Istio detects the protocol of each connection.
-    Undeclared,
-}
-
-impl Protocol {
-    pub(super) fn of(port: &ServicePort) -> Self {
-        let declared = port.app_protocol.as_deref().or(port.name.split('-').next()).unwrap_or_default();
-        match declared.to_lowercase().as_str() {
-            "http" => Self::Http("http"),
-            "http2" | "kubernetes.io/h2c" => Self::Http("http2"),
-            "grpc" => Self::Http("grpc"),
-            "tcp" | "tls" | "https" | "mongo" | "mysql" | "redis" => Self::Tcp,
-            _ => Self::Undeclared,
-        }
-    }
-}
-
-impl Workload {
-    pub(super) fn has_labels(&self, selector: &Labels) -> bool {
-        selector.iter().all(|(key, value)| self.labels.get(key) == Some(value))
-    }
-
-    pub(super) fn is_behind(&self, service: &Service) -> bool {
-        self.account.namespace == service.namespace() && service.selects(&self.labels)
-    }
-
-    /// Adds the target of a Service's port.
-    fn add_target(&mut self, port: &ServicePort) {
-        let number = match &port.target_port {
-            Some(PortRef::Number(number)) => Some(*number),
-            Some(PortRef::Name(name)) => self.ports.iter().find(|own| own.name == *name).map(|own| own.number),
-            None => Some(port.number),
-        };
-        let Some(number) = number else { return };
-
-        let protocol = Some(Protocol::of(port));
-        match self.ports.iter_mut().find(|own| own.number == number) {
-            Some(own) if own.protocol.is_none() || own.protocol == protocol => own.protocol = protocol,
-            Some(own) => own.protocol = Some(Protocol::Undeclared),
-            None => self.ports.push(Port { number, name: String::new(), protocol }),
-        }
-    }
+    namespaces: BTreeMap<String, Injection>,
 }
 
 impl<'a> Input<'a> {
     pub(super) fn read(objects: Vec<Value>, options: &'a Options) -> Result<Self, ConvertError> {
+        let documents = in_order(objects, options)?;
+        let mut mesh = MeshConfig::default();
+        for document in &documents {
+            mesh.add(document).map_err(|reason| ConvertError::Invalid { object: title(document), reason })?;
+        }
+
         let mut input = Self {
             options,
+            root_namespace: mesh.root_namespace.clone().unwrap_or_else(|| options.root_namespace.clone()),
+            mesh,
             sources: Vec::new(),
             services: Vec::new(),
             workloads: Vec::new(),
             api_gateways: Vec::new(),
             remarks: Vec::new(),
-            unmeshed: BTreeSet::new(),
+            namespaces: BTreeMap::new(),
         };
-        for document in in_order(objects, &options.namespace)? {
-            input.add(&document)?;
+        for document in &documents {
+            input.add(document)?;
         }
 
+        find_owners(&mut input.workloads);
         for workload in &mut input.workloads {
             for service in &input.services {
                 if workload.is_behind(service) {
@@ -134,6 +78,12 @@ impl<'a> Input<'a> {
                 }
             }
         }
+        if input.mesh.is_registry_only {
+            let message = "to block unknown hosts as REGISTRY_ONLY does, set outside: deny in the resource Mesh";
+            input.remark(Severity::NotConverted, "mesh configuration", "outboundTrafficPolicy", message);
+        }
+        input.presume_labels();
+        input.remark_on_opt_outs();
         Ok(input)
     }
 
@@ -143,13 +93,13 @@ impl<'a> Input<'a> {
         let object: Object = weft_codec::json::from_value(document)
             .map_err(|error| ConvertError::Invalid { object: title.clone(), reason: format!("metadata: {error}") })?;
 
+        let is_converted_kind = SECURITY_KINDS.contains(&kind) || TRAFFIC_KINDS.contains(&kind);
         match (group(document), kind) {
             (group, _) if group.ends_with(".istio.io") => {
-                if object.namespace() != self.options.root_namespace {
-                    self.unmeshed.remove(object.namespace());
-                }
                 let source = Source::new(kind, object.key(), document.clone());
-                if !CONVERTED_KINDS.contains(&kind) {
+                if let Some((_, why)) = NEEDLESS_KINDS.iter().find(|(needless, _)| *needless == kind) {
+                    source.skip_as_needless(why);
+                } else if !is_converted_kind {
                     source.root().skip();
                     source.root().get("kind").refuse("weft enforces nothing that objects of this kind restrict");
                 }
@@ -159,71 +109,101 @@ impl<'a> Input<'a> {
                 if object.name() != DEFAULT && object.label(NAMESPACE_KEY) == Some(DEFAULT) {
                     return Err(ConvertError::Renamed { object: title, key: NAMESPACE_KEY });
                 }
-                if !asks_for_proxy(object.labels()) || object.name() == self.options.weft_namespace {
-                    self.unmeshed.insert(object.name().to_owned());
-                }
+                self.namespaces.insert(object.name().to_owned(), Injection::of(&object));
             }
             ("", "ServiceAccount") if object.namespace() != self.options.weft_namespace => {
                 if object.annotation(SERVICE_NAME).is_some_and(|name| name != object.name()) {
                     return Err(ConvertError::Renamed { object: title, key: SERVICE_NAME });
                 }
             }
-            ("", "ConfigMap") if object.config_value("mesh").contains("REGISTRY_ONLY") => {
-                let message = "to block unknown hosts as REGISTRY_ONLY does, set outside: deny in the resource Mesh";
-                self.remark(Severity::NotConverted, &title, "data.mesh", message);
-            }
             // The results of an earlier conversion are printed again.
             _ if object.label(CONVERTED_LABEL).is_some() => {}
             ("", "Service") => self.services.push(object.into_typed()),
             (GATEWAY_API, "Gateway") => self.api_gateways.push(object),
-            ("", "Pod") => self.add_workload(&title, &object, document),
-            (_, "CronJob") => self.add_workload(&title, &object, &object.spec["jobTemplate"]["spec"]["template"]),
-            _ if CONVERTED_KINDS.contains(&kind) => {
+            ("", "Pod") => self.add_workload(kind, &object, document),
+            (_, "CronJob") => self.add_workload(kind, &object, &object.spec["jobTemplate"]["spec"]["template"]),
+            _ if is_converted_kind => {
                 self.remark(Severity::NotConverted, &title, "apiVersion", "expected an API group of istio.io");
             }
-            _ => self.add_workload(&title, &object, &object.spec["template"]),
+            _ => self.add_workload(kind, &object, &object.spec["template"]),
         }
         Ok(())
     }
 
     /// Adds a pod, or the template of the pods of any kind of object.
-    fn add_workload(&mut self, title: &str, object: &Object, pod: &Value) {
-        let spec: PodSpec = lenient::decode(&pod["spec"]);
-        let labels: Labels = lenient::decode(&pod["metadata"]["labels"]);
-        if spec.containers.is_empty() || labels.contains_key(GATEWAY_LABEL) {
-            return;
-        }
-
-        let is_gateway = spec.containers.iter().all(|container| container.name == ISTIO_PROXY);
-        let mut has_proxy =
-            asks_for_proxy(&labels) || labels.get(from_istio::INJECT).is_some_and(|value| value == "true");
-        let mut ports = Vec::new();
-        for container in spec.running_containers() {
-            if [ISTIO_PROXY, PROXY_CONTAINER].contains(&container.name.as_str()) {
-                has_proxy = true;
-                continue;
-            }
-            for port in container.ports.iter().filter(|port| port.protocol.is_tcp()) {
-                ports.push(Port { number: port.container_port, name: port.name.clone(), protocol: None });
-            }
-        }
-        if has_proxy && !is_gateway {
-            self.unmeshed.remove(object.namespace());
-        }
+    fn add_workload(&mut self, kind: &str, object: &Object, pod: &Value) {
+        let Some(workload) = Workload::read(kind, object, pod, self.injection(object.namespace())) else { return };
 
         // Nobody sees the webhook's warnings about the pods that a controller creates.
-        if !is_gateway && object.metadata.owner_references.is_none() && self.is_meshed(object.namespace()) {
-            for warning in from_istio::warnings(&labels, &lenient::decode(&pod["metadata"]["annotations"])) {
-                self.remark(Severity::Note, title, "metadata of the pods", &warning);
+        if let Some(owner) = &workload.owner
+            && workload.is_meshed()
+        {
+            let mut labels = workload.labels.clone();
+            let mut annotations: Labels = lenient::decode(&pod["metadata"]["annotations"]);
+            // The label of the namespace replaces a pod's request for a proxy.
+            labels.remove(from_istio::INJECT);
+            annotations.remove(from_istio::INJECT);
+            for warning in from_istio::warnings(&labels, &annotations) {
+                self.remark(Severity::Note, &owner.to_string(), "metadata of the pods", &warning);
             }
         }
 
-        // Kubernetes still accepts the deprecated field.
-        let names = [text(&pod["spec"]["serviceAccountName"]), text(&pod["spec"]["serviceAccount"])];
-        let account = Key::new(object.namespace(), names.into_iter().find(|name| !name.is_empty()).unwrap_or(DEFAULT));
-        let workload = Workload { account, labels, ports, is_gateway };
         if !self.workloads.contains(&workload) {
             self.workloads.push(workload);
+        }
+    }
+
+    fn injection(&self, namespace: &str) -> Injection {
+        if namespace == self.options.weft_namespace {
+            return Injection::OFF;
+        }
+        let known = self.namespaces.get(namespace).copied();
+        let mut injection = known.unwrap_or_else(|| Injection::presumed(namespace, &self.root_namespace));
+        if self.mesh.injects_by_default {
+            injection.sidecars.get_or_insert(true);
+        }
+        injection
+    }
+
+    /// Takes a namespace in a file for labelled if its own policies select its pods and none of them asks for a proxy.
+    /// Many installations add the label with `kubectl label`, and dropping their policies would open the namespace.
+    fn presume_labels(&mut self) {
+        let mut presumed = BTreeSet::new();
+        for spec in SECURITY_KINDS.into_iter().flat_map(|kind| self.specs(kind)) {
+            let namespace = spec.namespace();
+            let selector = spec.get("selector").get("matchLabels").labels();
+            let is_mesh_wide = namespace == self.root_namespace && selector.is_empty();
+            if is_mesh_wide || self.injection(namespace).is_certain || self.is_meshed(namespace) {
+                continue;
+            }
+
+            let mut own = self.workloads.iter().filter(|workload| workload.account.namespace == namespace);
+            if own.any(|workload| workload.proxy == Proxy::NoLabel && workload.has_labels(&selector)) {
+                presumed.insert(namespace.to_owned());
+            }
+        }
+
+        for workload in &mut self.workloads {
+            if workload.proxy == Proxy::NoLabel && presumed.contains(&workload.account.namespace) {
+                workload.proxy = Proxy::Present;
+            }
+        }
+        for namespace in presumed {
+            let message = "the namespace has policies but no label for injection, so the converter assumes that a command \
+                           adds it; if the pods have no proxy, do not label the namespace for weft either";
+            self.remark(Severity::Note, &format!("Namespace {namespace}"), "metadata.labels", message);
+        }
+    }
+
+    fn remark_on_opt_outs(&mut self) {
+        let patch = json!({"metadata": {"annotations": {INJECT: "false"}}});
+        for owner in self.opt_outs().into_iter().cloned().collect::<Vec<_>>() {
+            let step = patch_command(&owner, &patch).unwrap_or_else(|| format!("annotate them with {INJECT}=false"));
+            let message = format!(
+                "no policy applies to these pods, because they have no proxy of Istio. weft would give them a proxy, an \
+                 identity and the policies of their account, so keep them out before you label the namespace: {step}"
+            );
+            self.remark(Severity::Note, &owner.to_string(), "metadata of the pods", &message);
         }
     }
 
@@ -236,15 +216,34 @@ impl<'a> Input<'a> {
         self.sources.iter().filter(|source| source.kind == kind).map(Source::spec).collect()
     }
 
+    /// Whether pods of the namespace have a proxy, or may have one.
     pub(super) fn is_meshed(&self, namespace: &str) -> bool {
-        !self.unmeshed.contains(namespace)
+        self.injection(namespace).is_on() || self.meshed_namespaces().contains(namespace)
+    }
+
+    /// The namespaces that certainly need weft's label.
+    pub(super) fn meshed_namespaces(&self) -> BTreeSet<&str> {
+        let labelled = self.namespaces.keys().filter(|name| self.injection(name).is_on());
+        let mut names: BTreeSet<_> = labelled.map(String::as_str).collect();
+        names.extend(self.accounts().into_keys().map(|account| account.namespace.as_str()));
+        names
+    }
+
+    /// The owners of the pods that weft would give a proxy, although they have none in Istio.
+    pub(super) fn opt_outs(&self) -> BTreeSet<&ObjectName> {
+        let meshed = self.meshed_namespaces();
+        let outside =
+            self.workloads.iter().filter(|workload| matches!(workload.proxy, Proxy::NoLabel | Proxy::OptedOut));
+        let mut owners: BTreeSet<_> = outside.filter_map(|workload| workload.owner.as_ref()).collect();
+        owners.retain(|owner| meshed.contains(owner.namespace.as_str()));
+        owners
     }
 
     /// The workloads that will have a proxy of weft, by their accounts.
     pub(super) fn accounts(&self) -> BTreeMap<&Key, Vec<&Workload>> {
         let mut accounts = BTreeMap::<_, Vec<_>>::new();
         for workload in &self.workloads {
-            if !workload.is_gateway && self.is_meshed(&workload.account.namespace) {
+            if workload.is_meshed() && workload.account.namespace != self.options.weft_namespace {
                 accounts.entry(&workload.account).or_default().push(workload);
             }
         }
@@ -278,9 +277,17 @@ impl<'a> Input<'a> {
 }
 
 /// Keeps the last of the objects with the same name. Namespaces come first, and the rest by age, with new objects last.
-fn in_order(objects: Vec<Value>, namespace: &str) -> Result<Vec<Value>, ConvertError> {
+fn in_order(objects: Vec<Value>, options: &Options) -> Result<Vec<Value>, ConvertError> {
+    let operators = objects.iter().filter(|document| document["kind"] == "IstioOperator");
+    let installed: Vec<_> =
+        operators.flat_map(|operator| installed_gateways(operator, &options.root_namespace)).collect();
+
     let mut by_name = BTreeMap::<String, Value>::new();
-    for (position, mut document) in objects.into_iter().enumerate() {
+    for (position, mut document) in installed.into_iter().chain(objects).enumerate() {
+        // The input of `istioctl` needs no name.
+        if document["kind"] == "IstioOperator" && document["metadata"]["name"].is_null() {
+            document["metadata"] = json!({"name": format!("unnamed-{position}"), "namespace": options.root_namespace});
+        }
         if text(&document["metadata"]["name"]).is_empty() {
             // A Kustomization has no name, and that of a Job can be generated.
             if group(&document).ends_with(".istio.io") {
@@ -295,8 +302,9 @@ fn in_order(objects: Vec<Value>, namespace: &str) -> Result<Vec<Value>, ConvertE
             document["metadata"]["name"] = format!("{}{position}", text(&document["metadata"]["generateName"])).into();
         }
         if text(&document["metadata"]["namespace"]).is_empty() && document["kind"] != "Namespace" {
-            document["metadata"]["namespace"] = namespace.into();
+            document["metadata"]["namespace"] = options.namespace.as_str().into();
         }
+        fill_empty_values(&mut document["metadata"]);
         by_name.insert(format!("{} {}", group(&document), title(&document)), document);
     }
 
@@ -309,10 +317,14 @@ fn in_order(objects: Vec<Value>, namespace: &str) -> Result<Vec<Value>, ConvertE
     Ok(by_age.into_values().collect())
 }
 
-/// Whether the labels of a namespace or a pod put it into either mesh.
-fn asks_for_proxy(labels: &Labels) -> bool {
-    let keys = ["istio-injection", "istio.io/rev", "istio.io/dataplane-mode", INJECT_LABEL];
-    keys.iter().filter_map(|key| labels.get(*key)).any(|value| value != "disabled" && value != "none")
+/// Kubernetes takes a label or an annotation without a value, as charts render them, for an empty text.
+fn fill_empty_values(metadata: &mut Value) {
+    for field in ["labels", "annotations"] {
+        let Some(Value::Object(pairs)) = metadata.get_mut(field) else { continue };
+        for value in pairs.values_mut().filter(|value| value.is_null()) {
+            *value = "".into();
+        }
+    }
 }
 
 fn title(document: &Value) -> String {
@@ -324,6 +336,6 @@ fn group(document: &Value) -> &str {
     text(&document["apiVersion"]).split_once('/').map_or("", |(group, _)| group)
 }
 
-fn text(value: &Value) -> &str {
+pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -10,18 +10,23 @@
 
 mod fetch;
 mod field;
+mod injection;
 mod input;
+mod mesh_config;
 mod output;
 mod security;
 #[cfg(test)]
 mod tests;
 mod traffic;
+mod verdict;
+mod workload;
 
 use std::fmt;
 
 use serde_json::Value;
 
 pub use fetch::fetch;
+pub use verdict::{ObjectName, ObjectResult, Summary, Verdict};
 
 /// What the objects do not say about the two meshes.
 #[derive(Clone, Debug)]
@@ -50,8 +55,21 @@ pub struct Conversion {
     pub remarks: Vec<Remark>,
     /// The number of Istio's objects in the input.
     pub read: usize,
-    /// How many of them were converted completely.
+    /// How many of them are exact or needless.
     pub converted: usize,
+    /// One result for each of Istio's objects.
+    pub results: Vec<ObjectResult>,
+    /// The namespaces that need weft's label for injection.
+    pub meshed_namespaces: Vec<String>,
+    /// The workloads in these namespaces that have no proxy of Istio. Their pods need weft's annotation that opts out.
+    pub opt_outs: Vec<ObjectName>,
+}
+
+impl Conversion {
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        Summary::of(&self.results)
+    }
 }
 
 /// Something that the user has to know about a field.
@@ -66,8 +84,10 @@ pub struct Remark {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// The field was converted, but works differently or needs another step.
+    /// The field needs another step, or no resource.
     Note,
+    /// The field was converted, but the result restricts more or works differently.
+    Narrower,
     NotConverted,
 }
 
@@ -98,18 +118,26 @@ pub fn convert(objects: Vec<Value>, options: &Options) -> Result<Conversion, Con
     security::convert(&input, &gateways, &mut output);
 
     let mut remarks = input.remarks.clone();
-    let mut converted = 0;
-    for source in &input.sources {
-        converted += usize::from(source.root().is_converted());
-        remarks.extend(source.take_remarks());
-    }
-    Ok(Conversion { resources: output.finish(), remarks, read: input.sources.len(), converted })
+    let results: Vec<_> = input.sources.iter().map(ObjectResult::of).collect();
+    remarks.extend(input.sources.iter().flat_map(field::Source::take_remarks));
+
+    let summary = Summary::of(&results);
+    Ok(Conversion {
+        resources: output.finish(),
+        remarks,
+        read: results.len(),
+        converted: summary.exact + summary.needless,
+        results,
+        meshed_namespaces: input.meshed_namespaces().into_iter().map(str::to_owned).collect(),
+        opt_outs: input.opt_outs().into_iter().cloned().collect(),
+    })
 }
 
 impl fmt::Display for Remark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let severity = match self.severity {
             Severity::Note => "Note",
+            Severity::Narrower => "Narrower",
             Severity::NotConverted => "Not converted",
         };
         write!(f, "{severity}: {}: {}: {}", self.object, self.field, self.message)

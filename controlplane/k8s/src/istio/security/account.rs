@@ -14,9 +14,9 @@ use super::decisions::{Decisions, TooLong};
 use super::permissions::{NO_ADDRESSES, action, permissions};
 use super::policy::{Applied, Mode, Policy};
 use crate::istio::Options;
-use crate::istio::input::{Protocol, Workload};
 use crate::istio::output::Output;
 use crate::istio::traffic::Gateway;
+use crate::istio::workload::{Protocol, Workload};
 use crate::kubernetes::Key;
 
 pub(super) struct Account<'a> {

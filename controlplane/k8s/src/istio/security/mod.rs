@@ -21,9 +21,10 @@ use weft_model::names::namespace::DEFAULT;
 
 use self::account::{Account, deny_all};
 use self::policy::Policy;
-use super::input::{Input, Workload};
+use super::input::Input;
 use super::output::Output;
 use super::traffic::Gateway;
+use super::workload::Workload;
 use crate::kubernetes::Key;
 
 /// The name of the intentions for the accounts that are not in the input.

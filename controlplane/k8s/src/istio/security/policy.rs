@@ -5,9 +5,11 @@ use super::decisions::{Decisions, TooLong};
 use super::jwt::{self, Provider};
 use super::rule::Rule;
 use crate::istio::field::Field;
-use crate::istio::input::{Input, Workload};
+use crate::istio::injection::Proxy;
+use crate::istio::input::Input;
 use crate::istio::output::Output;
 use crate::istio::traffic::Gateway;
+use crate::istio::workload::Workload;
 use crate::kubernetes::{Key, Labels};
 
 /// A policy of any kind. The fields of the other kinds are empty.
@@ -44,14 +46,19 @@ pub(super) struct Applied<'a>(pub(super) Vec<&'a Policy<'a>>);
 
 pub(super) fn read_all<'a>(input: &'a Input<'a>, gateways: &[Gateway], output: &mut Output) -> Vec<Policy<'a>> {
     let mut policies = Vec::new();
-    for spec in input.specs("AuthorizationPolicy") {
+    for spec in in_effect(input, "AuthorizationPolicy") {
         policies.extend(authorization(input, gateways, &spec));
     }
-    for spec in input.specs("PeerAuthentication") {
-        policies.push(peer_authentication(input, gateways, &spec));
+    for spec in in_effect(input, "PeerAuthentication") {
+        if changes_no_mode(input, &spec) {
+            spec.source
+                .skip_as_needless("weft accepts plaintext by default too, and no policy here requires mutual TLS");
+        } else {
+            policies.push(peer_authentication(input, gateways, &spec));
+        }
     }
 
-    for spec in input.specs("RequestAuthentication") {
+    for spec in in_effect(input, "RequestAuthentication") {
         let rules = spec.get("jwtRules");
         let mut policy = Policy::without_rules(input, gateways, &spec, &rules);
         for (position, rule) in rules.items().iter().enumerate() {
@@ -70,6 +77,7 @@ pub(super) fn read_all<'a>(input: &'a Input<'a>, gateways: &[Gateway], output: &
         if listeners.items().iter().any(|listener| listener.get("tls").is_set()) {
             listeners
                 .report("sidecars do not terminate an application's TLS, so the selected workloads refuse all calls");
+            spec.skip();
             let policy = Policy::without_rules(input, gateways, &spec, &listeners);
             let selector = spec.get("workloadSelector").get("labels").labels();
             policies.push(Policy { selector, denies: vec![Rule::UNKNOWN], ..policy });
@@ -78,11 +86,56 @@ pub(super) fn read_all<'a>(input: &'a Input<'a>, gateways: &[Gateway], output: &
     policies
 }
 
+/// The policies of a kind, without those whose pods all lack a proxy.
+fn in_effect<'a>(input: &'a Input<'a>, kind: &str) -> Vec<Field<'a>> {
+    let mut specs = Vec::new();
+    for spec in input.specs(kind) {
+        if selects_no_proxy(input, &spec) {
+            spec.source.skip_as_needless("the selected pods have no proxy, so Istio does not enforce the policy");
+        } else {
+            specs.push(spec);
+        }
+    }
+    specs
+}
+
+fn selects_no_proxy(input: &Input<'_>, spec: &Field<'_>) -> bool {
+    let selector = spec.get("selector").get("matchLabels").labels();
+    let is_in_root = spec.namespace() == input.root_namespace;
+    let has_targets = spec.peek("targetRefs").is_set() || spec.peek("targetRef").is_set();
+    // The pods of a gateway are often missing from the input, and need no label on their namespace.
+    let has_gateways = !input.api_gateways.is_empty() || !input.specs("Gateway").is_empty();
+    let may_select_others = is_in_root || (selector.is_empty() && (has_gateways || input.is_meshed(spec.namespace())));
+    if may_select_others || has_targets || !spec.get("selector").is_understood() {
+        return false;
+    }
+
+    let mut selected = input.workloads.iter().collect::<Vec<_>>();
+    selected.retain(|workload| workload.account.namespace == spec.namespace() && workload.has_labels(&selector));
+    !selected.is_empty() && selected.iter().all(|workload| workload.proxy != Proxy::Present)
+}
+
+/// Whether a PeerAuthentication, and all others that may apply to its pods, only allow both kinds of calls.
+fn changes_no_mode(input: &Input<'_>, spec: &Field<'_>) -> bool {
+    let is_near = |other: &Field<'_>| {
+        [other.namespace(), spec.namespace()].contains(&input.root_namespace.as_str())
+            || other.namespace() == spec.namespace()
+    };
+    let is_permissive = |other: &Field<'_>| {
+        other.get("selector").get("matchLabels").labels();
+        let mut settings: Vec<_> = other.get("portLevelMtls").entries().into_iter().map(|(_, port)| port).collect();
+        settings.push(other.get("mtls"));
+        settings.iter().all(|settings| matches!(mode(settings), None | Some(Mode::Permissive)))
+    };
+    input.specs("PeerAuthentication").iter().filter(|other| is_near(other)).all(is_permissive)
+        && spec.source.root().is_understood()
+}
+
 fn authorization<'a>(input: &'a Input<'a>, gateways: &[Gateway], spec: &Field<'a>) -> Option<Policy<'a>> {
     let action = spec.get("action");
     let dry_run = spec.source.root().get("metadata").get("annotations").get("istio.io/dry-run").text();
     if action.text() == Some("AUDIT") || dry_run.and_then(weft_model::go_text::boolean) == Some(true) {
-        spec.refuse("the policy is left out, because Istio does not enforce it: use audit in ServiceIntentions");
+        spec.source.skip_as_needless("Istio does not enforce it; to try a rule, use audit in ServiceIntentions");
         return None;
     }
     spec.get("provider").refuse_if_set("set extAuthz in the ServiceDefaults of the workload");
@@ -144,7 +197,7 @@ impl<'a> Policy<'a> {
     fn without_rules(input: &Input<'_>, gateways: &[Gateway], spec: &Field<'a>, rules: &Field<'a>) -> Self {
         let mut policy = Self {
             spec: spec.clone(),
-            is_in_root: spec.namespace() == input.options.root_namespace,
+            is_in_root: spec.namespace() == input.root_namespace,
             selector: spec.get("selector").get("matchLabels").labels(),
             gateways: Vec::new(),
             is_orphan: false,
@@ -183,20 +236,9 @@ impl<'a> Policy<'a> {
         if policy.is_orphan {
             spec.report("the policy selects no workload in the input: add the manifests, or pass --cluster");
         }
-        for workload in input.workloads.iter().filter(|workload| policy.selects(workload)) {
-            if workload.is_gateway {
-                if !policy.selector.is_empty() && gateways.iter().all(|gateway| !gateway.pods.contains(workload)) {
-                    spec.report(&format!(
-                        "the policy selects the gateway {}, which is not converted",
-                        workload.account
-                    ));
-                }
-                continue;
-            }
-
-            let namespace = &workload.account.namespace;
-            if !input.is_meshed(namespace) && *namespace != input.options.weft_namespace {
-                spec.note(&format!("the namespace {namespace} is skipped, because it has no label for injection"));
+        for pods in input.workloads.iter().filter(|workload| workload.is_gateway && policy.selects(workload)) {
+            if !policy.selector.is_empty() && gateways.iter().all(|gateway| !gateway.pods.contains(pods)) {
+                spec.report(&format!("the policy selects the gateway {}, which is not converted", pods.account));
             }
         }
         policy

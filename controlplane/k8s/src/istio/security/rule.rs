@@ -191,8 +191,7 @@ impl<'a> Reader<'a> {
         };
 
         // Istio applies aliases only to principals with all five parts.
-        let domains = &self.input.options.trust_domains;
-        let is_alias = parts[0] == DEFAULT_TRUST_DOMAIN || domains.iter().any(|domain| domain == parts[0]);
+        let is_alias = parts[0] == DEFAULT_TRUST_DOMAIN || self.trust_domains().any(|domain| domain == parts[0]);
         if parts[0] == WILDCARD || parts[0] == self.trust_domain() || (is_alias && parts.len() == 5) {
             return Condition::Caller(account);
         }
@@ -201,7 +200,11 @@ impl<'a> Reader<'a> {
     }
 
     fn trust_domain(&self) -> &str {
-        self.input.options.trust_domains.first().map_or(DEFAULT_TRUST_DOMAIN, String::as_str)
+        self.trust_domains().next().map_or(DEFAULT_TRUST_DOMAIN, String::as_str)
+    }
+
+    fn trust_domains(&self) -> impl Iterator<Item = &String> {
+        self.input.options.trust_domains.iter().chain(&self.input.mesh.trust_domains)
     }
 
     fn known_principals(&self, item: &Field<'a>, text: &str) -> Condition<'a> {
@@ -229,7 +232,7 @@ impl<'a> Reader<'a> {
 
     /// Intentions have no partial wildcards, so `judge` says for each account of the input which callers match or do not.
     fn known_callers(&self, item: &Field<'a>, judge: &dyn Fn(&Key) -> (Key, bool)) -> Condition<'a> {
-        item.report("a partial wildcard is converted only for the workloads in the input");
+        item.narrow("a partial wildcard is converted only for the workloads in the input");
         let mut matching = Vec::new();
         let mut others = Vec::new();
         for account in self.input.accounts().into_keys() {
@@ -308,7 +311,7 @@ fn claim<'a>(item: &Field<'_>, text: &'a str, names: &'a str) -> Condition<'a> {
 
     let equal = Condition::Test(Test::Claim(names.split("][").collect(), text));
     if is_split {
-        item.report("Istio splits this claim at spaces, and weft matches only a single value or a list");
+        item.narrow("Istio splits this claim at spaces, and weft matches only a single value or a list");
         return Condition::Any(vec![equal, some_tokens]);
     }
     equal

@@ -5,6 +5,7 @@ mod destination_rules;
 mod gateways;
 mod ports;
 mod reference;
+mod verdicts;
 
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -12,7 +13,7 @@ use serde_json::{Value, json};
 use weft_mesh::request::Request;
 use weft_model::settings::Release;
 
-use super::{Conversion, Options, Severity, convert};
+use super::{Conversion, Options, Severity, Verdict, convert};
 use crate::cluster::Cluster;
 use crate::config::tests::{Planned, namespace, outcomes, service};
 use crate::gateway_api::Certificates;
@@ -71,6 +72,30 @@ fn istio(kind: &str, key: &str, spec: &str) -> Value {
         "apiVersion": format!("{group}.istio.io/v1"), "kind": kind, "metadata": {"namespace": namespace, "name": name},
         "spec": documents(&format!("spec: {{{spec}}}"))[0]["spec"],
     })
+}
+
+/// A Deployment with the label `app` and the port 8080. `pod` has further fields of its template, in YAML's flow style.
+fn deployment(key: &str, pod: &str) -> Value {
+    let (namespace, name) = key.split_once('/').unwrap();
+    let mut template = json!({
+        "metadata": {"labels": {"app": name}},
+        "spec": {"containers": [{"name": name, "ports": [{"containerPort": 8080}]}]},
+    });
+    json_patch::merge(&mut template, &documents(&format!("pod: {{{pod}}}"))[0]["pod"]);
+    json!({
+        "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": namespace, "name": name},
+        "spec": {"template": template},
+    })
+}
+
+/// The ConfigMap with these fields of Istio's mesh configuration.
+fn mesh_config(fields: &str) -> Value {
+    let metadata = json!({"namespace": "istio-system", "name": "istio"});
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"mesh": format!("{{{fields}}}")}})
+}
+
+fn verdict(conversion: &Conversion, kind: &str, name: &str) -> Verdict {
+    conversion.results.iter().find(|result| result.object.kind == kind && result.object.name == name).unwrap().verdict
 }
 
 /// The spec of the first resource whose name has this prefix; null if there is none.

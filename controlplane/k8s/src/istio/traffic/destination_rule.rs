@@ -9,8 +9,9 @@ use super::traffic_policy::Settings;
 use super::{Gateway, exported_to};
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
-use crate::istio::input::{Input, Protocol, Workload};
+use crate::istio::input::Input;
 use crate::istio::output::Output;
+use crate::istio::workload::{Protocol, Workload};
 use crate::kubernetes::api::Service;
 use crate::kubernetes::{Key, Labels};
 
@@ -63,6 +64,11 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Outp
     for (caller, list) in overrides {
         output.shared(Kind::ServiceDefaults, caller)["upstreamConfig"]["overrides"] = list.into();
     }
+    for rule in rules.iter().filter(|rule| !rule.has_settings() && rule.spec.get("subsets").items().is_empty()) {
+        if rules.iter().all(|other| !other.has_settings() || !other.overlaps(rule)) {
+            rule.spec.source.mark_needless("weft's proxies choose mutual TLS and the HTTP version themselves");
+        }
+    }
     for rule in rules.iter().filter(|rule| rule.has_settings() && !used.contains(&rule.spec.source.key)) {
         rule.spec.get("host").report(
             "the traffic policy is left out: the input has no meshed pods or no callers for this host, or other rules override it",
@@ -108,8 +114,7 @@ fn settings_of_caller<'a>(
 
     let mut all = Vec::new();
     for (service, rules) in services {
-        let namespaces =
-            [caller.account.namespace.as_str(), service.namespace(), input.options.root_namespace.as_str()];
+        let namespaces = [caller.account.namespace.as_str(), service.namespace(), input.root_namespace.as_str()];
         // A caller in the root namespace does not prefer the mesh-wide rules there.
         let is_own =
             |rule: &Rule<'_>| namespaces[0] != namespaces[2] || rule.exported.is_some() || !rule.selector.is_empty();
@@ -132,7 +137,7 @@ fn choose(wishes: &Wishes<'_>, account: &Key, limit: &str) -> Option<Value> {
         let owner = &owner.as_ref()?.spec.source.key;
         let message = format!("all ports of the account {account} share {limit}, which comes from {owner}");
         for rule in wishes.iter().filter_map(|(_, rule)| *rule) {
-            rule.spec.get("host").report(&message);
+            rule.spec.get("host").narrow(&message);
         }
     }
     Some((*chosen).clone())
@@ -180,6 +185,12 @@ impl<'a> Rule<'a> {
             .values()
             .chain([&self.general])
             .any(|settings| !settings.resolver.is_null() || !settings.upstream.is_null())
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        self.host.starts_with('*')
+            || other.host.starts_with('*')
+            || (self.service.is_some() && self.service == other.service)
     }
 
     fn covers(&self, service: &Service) -> bool {
@@ -246,10 +257,12 @@ fn tls_settings<'a>(spec: &Field<'a>) -> Vec<Field<'a>> {
 fn check_tls(tls: &Field<'_>) {
     match tls.get("mode").text() {
         None => {}
-        Some("ISTIO_MUTUAL" | "DISABLE") => {
+        Some(mode @ ("ISTIO_MUTUAL" | "DISABLE")) => {
             // The name only selects a server of an egress gateway.
             tls.get("sni").text();
-            tls.note("weft uses mutual TLS if the called pod has a proxy, and plaintext otherwise");
+            if mode == "DISABLE" {
+                tls.note("weft uses mutual TLS if the called pod has a proxy, and plaintext otherwise");
+            }
         }
         Some(_) => tls.refuse("sidecars do not originate TLS: use a TerminatingGateway or a BackendTLSPolicy"),
     }

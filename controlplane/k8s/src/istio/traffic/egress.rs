@@ -9,8 +9,9 @@ use super::exported_to;
 use super::virtual_service::{MESH, gateway_key};
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
-use crate::istio::input::{Input, Workload};
+use crate::istio::input::Input;
 use crate::istio::output::{Output, label};
+use crate::istio::workload::Workload;
 use crate::kubernetes::Key;
 use crate::kubernetes::resource::{DEPLOYMENT, SERVICE_ACCOUNT};
 use crate::names::{GATEWAY_LABEL, digest};
@@ -113,8 +114,7 @@ fn gateway<'a>(input: &'a Input<'_>, spec: &Field<'a>) -> Option<Gateway<'a>> {
 
 fn may_select(input: &Input<'_>, policy: &Field<'_>, pods: &Workload) -> bool {
     let selector = policy.get("selector");
-    let is_in_reach =
-        policy.namespace() == input.options.root_namespace || policy.namespace() == pods.account.namespace;
+    let is_in_reach = policy.namespace() == input.root_namespace || policy.namespace() == pods.account.namespace;
     is_in_reach && (pods.has_labels(&selector.get("matchLabels").labels()) || !selector.is_understood())
 }
 

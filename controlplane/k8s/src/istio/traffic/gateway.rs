@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use super::{egress, hostname};
 use crate::istio::field::Field;
-use crate::istio::input::{Input, Workload};
+use crate::istio::input::Input;
 use crate::istio::output::{Output, label};
+use crate::istio::workload::Workload;
 use crate::kubernetes::resource::{GATEWAY, HTTP_ROUTE, SECRET, TCP_ROUTE, TLS_ROUTE};
 use crate::kubernetes::{Key, Labels, Object, Resource};
 use crate::names::GATEWAY_NAME_LABEL;
@@ -128,7 +129,7 @@ fn read(input: &Input<'_>, spec: &Field<'_>) -> Option<Gateway> {
     }
 
     if is_guessed && listeners.iter().any(|listener| listener.secret.is_some()) {
-        let namespace = &input.options.root_namespace;
+        let namespace = &input.root_namespace;
         servers
             .note(&format!("the gateway's Deployment is not in the input, so its Secrets are expected in {namespace}"));
     }
@@ -140,7 +141,7 @@ fn read(input: &Input<'_>, spec: &Field<'_>) -> Option<Gateway> {
 /// The ingress gateway that `istioctl install` creates.
 fn default_pods(input: &Input<'_>, mut labels: Labels) -> Workload {
     labels.entry("app".to_owned()).or_insert_with(|| "istio-ingressgateway".to_owned());
-    let account = Key::new(&input.options.root_namespace, "istio-ingressgateway-service-account");
+    let account = Key::new(&input.root_namespace, "istio-ingressgateway-service-account");
     Workload { account, labels, ..Workload::default() }
 }
 

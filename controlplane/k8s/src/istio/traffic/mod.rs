@@ -6,6 +6,7 @@ mod egress;
 mod gateway;
 mod http_rule;
 mod service_entry;
+mod sidecar;
 mod traffic_policy;
 mod virtual_service;
 
@@ -21,6 +22,7 @@ pub(super) fn convert(input: &Input<'_>, output: &mut Output) -> Vec<Gateway> {
     destination_rule::convert(input, &gateways, output);
     virtual_service::convert(input, &gateways, output);
     service_entry::convert(input, &egress::read(input), output);
+    sidecar::convert(input);
     gateways
 }
 

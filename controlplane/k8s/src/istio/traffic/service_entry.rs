@@ -8,6 +8,7 @@ use weft_model::config_entry::Kind;
 use super::destination_rule::adds_no_tls;
 use super::egress::{self, Detour};
 use super::exported_to;
+use super::sidecar::is_registry_only;
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
 use crate::istio::input::Input;
@@ -28,7 +29,14 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], output: &mut Ou
 
     let mut destinations = Vec::<Destination<'_>>::new();
     for spec in input.specs("ServiceEntry") {
-        for new in read(input, &spec) {
+        let read = read(input, &spec);
+        let has_detour = read.iter().any(|new| detours.iter().any(|detour| detour.host == new.address));
+        if allows_any_host(input) && !has_detour && spec.source.root().is_converted() {
+            spec.source.mark_needless("both meshes allow calls to outside hosts by default");
+            continue;
+        }
+
+        for new in read {
             match destinations.iter_mut().find(|known| known.address == new.address && known.port == new.port) {
                 Some(known) => known.namespaces.extend(new.namespaces),
                 None => destinations.push(new),
@@ -51,6 +59,12 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], output: &mut Ou
     for (gateway, names) in linked {
         egress::print(input, gateway, &names, output);
     }
+}
+
+/// Whether the input shows that no sidecar is limited to the hosts that Istio knows.
+fn allows_any_host(input: &Input<'_>) -> bool {
+    let is_open = |sidecar: &Field<'_>| !is_registry_only(input, sidecar);
+    input.mesh.is_known && !input.mesh.is_registry_only && input.specs("Sidecar").iter().all(is_open)
 }
 
 /// Reports a detour unless one destination has all its calls. Any other would bypass the gateway.

@@ -104,8 +104,11 @@ fn upstream(policy: &Field<'_>) -> Value {
     let http = policy.get("connectionPool").get("http");
     let keepalive = tcp.get("tcpKeepalive");
     let upgrade = http.get("h2UpgradePolicy");
-    if !matches!(upgrade.text(), None | Some("DEFAULT" | "DO_NOT_UPGRADE")) {
-        upgrade.refuse("if the application needs HTTP/2, set appProtocol: http2 on its Service");
+    if upgrade.text() == Some("UPGRADE") {
+        upgrade.note("for HTTP/2 between sidecars, set http2BetweenSidecars in the called account's ServiceDefaults");
+    }
+    if http.get("useClientProtocol").flag() == Some(true) {
+        http.get("useClientProtocol").narrow("a port has one HTTP version: for HTTP/2, set appProtocol on its Service");
     }
 
     json!({

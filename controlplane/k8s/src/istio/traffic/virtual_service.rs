@@ -6,8 +6,9 @@ use super::gateway::{Gateway, Listener};
 use super::{egress, exported_to, hostname};
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
-use crate::istio::input::{Input, Protocol};
+use crate::istio::input::Input;
 use crate::istio::output::Output;
+use crate::istio::workload::Protocol;
 use crate::kubernetes::api::Service;
 use crate::kubernetes::resource::{HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE};
 use crate::kubernetes::{Key, Resource};
@@ -91,7 +92,7 @@ fn for_service(input: &Input<'_>, spec: &Field<'_>, service: &Service, output: &
         return spec.get("hosts").report(&format!("the Service {} needs a cluster IP for routes", service.key()));
     }
     if exported_to(spec).is_some() {
-        spec.get("exportTo").report("the routes apply to callers in all namespaces");
+        spec.get("exportTo").narrow("the routes apply to callers in all namespaces");
     }
 
     for port in service.tcp_ports() {
