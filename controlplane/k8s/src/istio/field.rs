@@ -55,7 +55,6 @@ impl Source {
 
     /// Says that weft needs no resource for the object. A worse finding overrides that.
     pub(super) fn mark_needless(&self, why: &str) {
-        self.spec().note(&format!("the object is needless: {why}"));
         self.why_needless.replace(Some(why.to_owned()));
     }
 
@@ -253,6 +252,11 @@ impl<'a> Field<'a> {
         } else if self.is_set() {
             self.report(&format!("expected {expected}"));
         }
+    }
+
+    /// The JSON of a field, for a step that leaves judging it to another.
+    pub(super) fn view(&self, name: &str) -> &'a Value {
+        &self.value[name]
     }
 
     /// Like [`Self::get`], without marking this value as read.

@@ -82,6 +82,7 @@ impl<'a> Input<'a> {
             let message = "to block unknown hosts as REGISTRY_ONLY does, set outside: deny in the resource Mesh";
             input.remark(Severity::NotConverted, "mesh configuration", "outboundTrafficPolicy", message);
         }
+        input.remark_on_api_gateways();
         input.presume_labels();
         input.remark_on_opt_outs();
         Ok(input)
@@ -119,7 +120,11 @@ impl<'a> Input<'a> {
             // The results of an earlier conversion are printed again.
             _ if object.label(CONVERTED_LABEL).is_some() => {}
             ("", "Service") => self.services.push(object.into_typed()),
-            (GATEWAY_API, "Gateway") => self.api_gateways.push(object),
+            (GATEWAY_API, "Gateway") => {
+                if matches!(object.spec["gatewayClassName"].as_str(), Some("istio" | "weft")) {
+                    self.api_gateways.push(object);
+                }
+            }
             ("", "Pod") => self.add_workload(kind, &object, document),
             (_, "CronJob") => self.add_workload(kind, &object, &object.spec["jobTemplate"]["spec"]["template"]),
             _ if is_converted_kind => {
@@ -173,7 +178,10 @@ impl<'a> Input<'a> {
             let namespace = spec.namespace();
             let selector = spec.get("selector").get("matchLabels").labels();
             let is_mesh_wide = namespace == self.root_namespace && selector.is_empty();
-            if is_mesh_wide || self.injection(namespace).is_certain || self.is_meshed(namespace) {
+            if is_mesh_wide
+                || self.injection(namespace).is_certain
+                || self.accounts().keys().any(|account| account.namespace == namespace)
+            {
                 continue;
             }
 
@@ -192,6 +200,15 @@ impl<'a> Input<'a> {
             let message = "the namespace has policies but no label for injection, so the converter assumes that a command \
                            adds it; if the pods have no proxy, do not label the namespace for weft either";
             self.remark(Severity::Note, &format!("Namespace {namespace}"), "metadata.labels", message);
+        }
+    }
+
+    fn remark_on_api_gateways(&mut self) {
+        for key in self.api_gateways.iter().map(Object::key).collect::<Vec<_>>() {
+            if !self.injection(&key.namespace).is_on() && key.namespace != self.options.weft_namespace {
+                let message = "weft serves only the Gateways of meshed namespaces, so label this one too";
+                self.remark(Severity::Note, &format!("Gateway {key}"), "metadata.namespace", message);
+            }
         }
     }
 
@@ -226,6 +243,8 @@ impl<'a> Input<'a> {
         let labelled = self.namespaces.keys().filter(|name| self.injection(name).is_on());
         let mut names: BTreeSet<_> = labelled.map(String::as_str).collect();
         names.extend(self.accounts().into_keys().map(|account| account.namespace.as_str()));
+        names.extend(self.api_gateways.iter().map(Object::namespace));
+        names.remove(self.options.weft_namespace.as_str());
         names
     }
 
@@ -254,13 +273,10 @@ impl<'a> Input<'a> {
         self.services.iter().find(|service| service.namespace() == namespace && service.name() == name)
     }
 
-    /// The Service that a host names. Istio completes only names without a dot.
+    /// The Service that a host names.
     pub(super) fn host(&self, host: &Field<'_>) -> Option<&Service> {
-        match host.text()?.split('.').collect::<Vec<_>>()[..] {
-            [name] => self.service(host.namespace(), name),
-            [name, namespace, "svc", _, ..] => self.service(namespace, name),
-            _ => None,
-        }
+        let key = service_key(host)?;
+        self.service(&key.namespace, &key.name)
     }
 
     /// Like [`Self::host`], and refuses any other host.
@@ -274,6 +290,16 @@ impl<'a> Input<'a> {
         }
         service
     }
+}
+
+/// The name of the Service that a host names, whether or not it exists. Istio completes only names without a dot.
+pub(super) fn service_key(host: &Field<'_>) -> Option<Key> {
+    let key = match host.text()?.split('.').collect::<Vec<_>>()[..] {
+        [name] => Key::new(host.namespace(), name),
+        [name, namespace, "svc", _, ..] => Key::new(namespace, name),
+        _ => return None,
+    };
+    crate::names::is_label(&key.name).then_some(key)
 }
 
 /// Keeps the last of the objects with the same name. Namespaces come first, and the rest by age, with new objects last.

@@ -53,6 +53,9 @@ impl ObjectResult {
         ];
         let worst = candidates.into_iter().find(|(_, reasons)| !reasons.is_empty());
         let (verdict, reasons) = worst.unwrap_or((Verdict::Exact, Vec::new()));
+        if verdict == Verdict::Needless {
+            source.spec().note(&format!("the object is needless: {}", reasons.join("; ")));
+        }
         Self { object: ObjectName::new(&source.kind, &source.key), verdict, reasons }
     }
 }

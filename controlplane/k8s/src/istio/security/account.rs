@@ -120,7 +120,7 @@ impl<'a> Account<'a> {
         }
 
         let mut callers = BTreeSet::from([Key::new(WILDCARD, WILDCARD)]);
-        callers.extend(gateways.iter().map(|gateway| gateway.key.clone()));
+        callers.extend(gateways.iter().map(|gateway| gateway.identity.clone()));
         for rule in self.policies.rules() {
             for leaf in rule.condition.leaves() {
                 if let Condition::Caller(key) = leaf {
@@ -132,7 +132,7 @@ impl<'a> Account<'a> {
         // `*` sorts first, so a caller follows the wildcards that cover it. It is listed only if it differs from them.
         let mut listed = Vec::<(&Key, &str, Value)>::new();
         for key in &callers {
-            let caller = match gateways.iter().find(|gateway| gateway.key == *key) {
+            let caller = match gateways.iter().find(|gateway| gateway.identity == *key) {
                 Some(gateway) => self.identity(gateway),
                 None => Caller::Account(key),
             };
@@ -153,7 +153,7 @@ impl<'a> Account<'a> {
         let names_callers = leaves.any(|leaf| matches!(leaf, Condition::Caller(key) if key.namespace != WILDCARD));
 
         // Istio's own kind of Gateway selects pods in any namespace.
-        if names_callers && gateway.is_guessed && gateway.original.is_some() {
+        if names_callers && gateway.deployment.guess.as_ref().is_some_and(|guess| !guess.has_account) {
             self.policies.report(&format!(
                 "the calls that depend on the identity of the Gateway {} are denied: add its Deployment to the input",
                 gateway.key
@@ -161,8 +161,12 @@ impl<'a> Account<'a> {
             return Caller::Unknown;
         }
 
-        let account = &gateway.pods[0].account;
-        if gateway.pods.iter().all(|pod| pod.account == *account) { Caller::Account(account) } else { Caller::Unknown }
+        let account = &gateway.deployment.pods[0].account;
+        if gateway.deployment.pods.iter().all(|pod| pod.account == *account) {
+            Caller::Account(account)
+        } else {
+            Caller::Unknown
+        }
     }
 
     /// The `action` or the `permissions` for a caller. Permissions deny all connections to ports without HTTP.

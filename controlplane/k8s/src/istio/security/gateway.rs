@@ -5,13 +5,9 @@ use serde_json::{Value, json};
 use super::condition::{Caller, Calls, Condition};
 use super::decisions::{Decision, Decisions, Peer, Test};
 use super::policy::{Applied, Policy};
-use crate::gateway_api::exposure::restricts_load_balancer;
 use crate::istio::input::Input;
 use crate::istio::output::Output;
-use crate::istio::traffic::Gateway;
-use crate::kubernetes::api::{PortRef, Service, ServiceType};
-use crate::kubernetes::resource::{GATEWAY, TRAFFIC_POLICY};
-use crate::kubernetes::{Key, Labels};
+use crate::istio::traffic::{Gateway, suggests_gateway};
 
 const TOO_FINE: &str =
     "it can only test addresses and require a JWT for all requests, so select the workloads behind it";
@@ -19,19 +15,17 @@ const TOO_FINE: &str =
 const NAME_LABELS: [&str; 2] = ["app", "app.kubernetes.io/name"];
 
 pub(super) fn convert(input: &Input<'_>, gateway: &Gateway, policies: &[Policy<'_>], output: &mut Output) {
-    keep_private(input, gateway, output);
-
-    let doubtful = Applied(policies.iter().filter(|policy| is_doubtful(policy, gateway, policies)).collect());
+    let doubtful = Applied(policies.iter().filter(|policy| is_doubtful(input, policy, gateway, policies)).collect());
     if !doubtful.0.is_empty() {
         doubtful.report(&format!(
             "the Gateway {} refuses all clients, because the policy may be for it: add its Deployment to the input",
             gateway.key
         ));
-        return restrict(gateway, "clients", json!({"sourceRanges": closed()}), output);
+        return gateway.restrict("clients", json!({"sourceRanges": closed()}), output);
     }
 
     let mut required = None;
-    for pods in &gateway.pods {
+    for pods in &gateway.deployment.pods {
         let mut applied = Applied::to(pods, policies);
         applied.0.extend(policies.iter().filter(|policy| policy.gateways.contains(&gateway.key)));
         let report = |why: &str| {
@@ -54,81 +48,37 @@ pub(super) fn convert(input: &Input<'_>, gateway: &Gateway, policies: &[Policy<'
             }
         }
         if let Some(ranges) = ranges {
-            restrict(gateway, "clients", json!({"sourceRanges": ranges}), output);
+            gateway.restrict("clients", json!({"sourceRanges": ranges}), output);
         }
     }
     if let Some(providers) = required {
-        restrict(gateway, "tokens", json!({"jwt": {"providers": providers}}), output);
+        gateway.restrict("tokens", json!({"jwt": {"providers": providers}}), output);
     }
-}
-
-fn restrict(gateway: &Gateway, suffix: &str, mut spec: Value, output: &mut Output) {
-    spec["targetRefs"] = json!([{"group": GATEWAY.group, "kind": GATEWAY.kind, "name": gateway.key.name}]);
-    let key = Key::new(&gateway.key.namespace, &format!("{}-{suffix}", gateway.key.name));
-    output.add(&TRAFFIC_POLICY, &key, spec);
-}
-
-/// Closes a gateway whose Services keep a port from the public, because the new one gets a public load balancer by default.
-fn keep_private(input: &Input<'_>, gateway: &Gateway, output: &mut Output) {
-    let specs = input.specs("Gateway");
-    let Some(spec) = specs.iter().find(|spec| Some(&spec.source.key) == gateway.original.as_ref()) else { return };
-
-    // If the input lacks the pods, their Service can be in any namespace and select further labels.
-    let selector = spec.get("selector").labels();
-    let has_selector = |labels: &Labels| selector.iter().all(|(key, value)| labels.get(key) == Some(value));
-    let is_own = |service: &&Service| {
-        gateway.pods.iter().any(|pods| pods.is_behind(service))
-            || (gateway.is_guessed && service.pod_selector().is_some_and(has_selector))
-    };
-
-    let servers = spec.get("servers").items();
-    let mut private: Vec<_> = servers.iter().filter_map(|server| server.get("port").get("number").port()).collect();
-    let mut has_service = false;
-    for service in input.services.iter().filter(is_own) {
-        let is_restricted = service.annotations().iter().any(|(key, value)| restricts_load_balancer(key, value))
-            || is_internal_by_default(service)
-            || service.spec.load_balancer_source_ranges.iter().any(|range| !range.ends_with("/0"));
-        if service.spec.kind == ServiceType::LoadBalancer && !is_restricted {
-            for port in service.tcp_ports() {
-                private.retain(|number| *number != port.number && port.target_port != Some(PortRef::Number(*number)));
-            }
-        }
-        has_service = true;
-    }
-
-    if has_service && let Some(port) = private.first() {
-        spec.report(&format!(
-            "port {port} has no public load balancer in Istio, so the TrafficPolicy {}-private refuses all clients: remove it \
-             once the Service type, spec.infrastructure or sourceRanges restrict the new Gateway",
-            gateway.key
-        ));
-        restrict(gateway, "private", json!({"sourceRanges": closed()}), output);
-    }
-}
-
-/// The AWS Load Balancer Controller creates an internal load balancer unless the Service asks for a public one.
-fn is_internal_by_default(service: &Service) -> bool {
-    let has_class =
-        matches!(service.spec.load_balancer_class.as_str(), "service.k8s.aws/nlb" | "eks.amazonaws.com/nlb");
-    let kind = service.annotation("service.beta.kubernetes.io/aws-load-balancer-type");
-    let scheme = service.annotation("service.beta.kubernetes.io/aws-load-balancer-scheme");
-    (has_class || matches!(kind, Some("external" | "nlb-ip"))) && scheme != Some("internet-facing")
 }
 
 /// Whether a gateway could allow too much, because the policy depends on a namespace or labels that were guessed.
-fn is_doubtful(policy: &Policy<'_>, gateway: &Gateway, all: &[Policy<'_>]) -> bool {
-    if !gateway.is_guessed || !policy.restricts() || !policy.gateways.is_empty() {
-        return false;
-    }
-    let pods = &gateway.pods[0];
-    let has_known_namespace = gateway.original.is_none();
-    if has_known_namespace && (policy.selects(pods) || !policy.reaches(&pods.account.namespace)) {
+fn is_doubtful(input: &Input<'_>, policy: &Policy<'_>, gateway: &Gateway, all: &[Policy<'_>]) -> bool {
+    let Some(guess) = &gateway.deployment.guess else { return false };
+    let is_for_others =
+        policy.selector.iter().any(|(key, value)| guess.labels.get(key).is_some_and(|own| own != value));
+    if !policy.restricts() || !policy.gateways.is_empty() || is_for_others {
         return false;
     }
 
-    if policy.is_in_root && policy.selects(pods) {
+    let pods = &gateway.deployment.pods[0];
+    let is_in_reach = policy.reaches(&pods.account.namespace);
+    if gateway.is_of_gateway_api() && (policy.selects(pods) || !is_in_reach) {
+        return false;
+    }
+    let mut names = policy.selector.values().map(String::as_str).chain([policy.spec.namespace()]);
+    let is_near_gateways = is_in_reach || names.any(suggests_gateway);
+    if guess.has_namespace && !is_near_gateways {
+        return false;
+    }
+
+    if policy.selects(pods) && (policy.is_in_root || guess.has_namespace) {
         // Applying a policy by mistake is safe, unless it adds to what others allow.
-        let needs_guess = |policy: &Policy<'_>| policy.selector.contains_key("app");
+        let needs_guess = |policy: &Policy<'_>| policy.selector.keys().any(|key| !guess.labels.contains_key(key));
         let mut certain = all.iter().filter(|other| other.selects(pods) && !needs_guess(other));
         let adds_tokens = !policy.providers.is_empty();
         return needs_guess(policy)
@@ -138,7 +88,10 @@ fn is_doubtful(policy: &Policy<'_>, gateway: &Gateway, all: &[Policy<'_>]) -> bo
     }
 
     let names_application = NAME_LABELS.iter().any(|label| policy.selector.contains_key(*label));
-    policy.is_orphan || !names_application || pods.has_labels(&policy.selector)
+    if input.workloads.iter().any(|workload| policy.selects(workload)) {
+        return !names_application || pods.has_labels(&policy.selector);
+    }
+    !names_application || is_near_gateways
 }
 
 /// The policies for the address lists, and those for the JWT. A client must pass both, so all that allow stay together.

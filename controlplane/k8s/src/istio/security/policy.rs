@@ -213,7 +213,7 @@ impl<'a> Policy<'a> {
         for target in targets.iter().filter(|target| target.is_set()) {
             target.get("group").text();
             let key = Key::new(spec.namespace(), target.get("name").text().unwrap_or_default());
-            let is_known = gateways.iter().any(|gateway| gateway.original.is_none() && gateway.key == key);
+            let is_known = gateways.iter().any(|gateway| gateway.is_of_gateway_api() && gateway.key == key);
             if target.get("kind").text() != Some("Gateway") || !is_known {
                 target
                     .refuse("expected an ingress Gateway that is in the input; for a waypoint, use a selector instead");
@@ -231,13 +231,13 @@ impl<'a> Policy<'a> {
             policy.denies.push(Rule::UNKNOWN);
         }
 
-        let mut workloads = input.workloads.iter().chain(gateways.iter().flat_map(|gateway| &gateway.pods));
+        let mut workloads = input.workloads.iter().chain(gateways.iter().flat_map(|gateway| &gateway.deployment.pods));
         policy.is_orphan = policy.gateways.is_empty() && !workloads.any(|workload| policy.selects(workload));
         if policy.is_orphan {
             spec.report("the policy selects no workload in the input: add the manifests, or pass --cluster");
         }
         for pods in input.workloads.iter().filter(|workload| workload.is_gateway && policy.selects(workload)) {
-            if !policy.selector.is_empty() && gateways.iter().all(|gateway| !gateway.pods.contains(pods)) {
+            if !policy.selector.is_empty() && gateways.iter().all(|gateway| !gateway.deployment.pods.contains(pods)) {
                 spec.report(&format!("the policy selects the gateway {}, which is not converted", pods.account));
             }
         }

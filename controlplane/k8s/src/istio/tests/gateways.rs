@@ -8,8 +8,6 @@ use super::{file, in_shop, istio, planned, printed, shop};
 use crate::istio::Conversion;
 
 const SELECTOR: &str = "selector: {matchLabels: {istio: ingressgateway}}";
-const AWS_TYPE: &str = "service.beta.kubernetes.io/aws-load-balancer-type";
-const AWS_SCHEME: &str = "service.beta.kubernetes.io/aws-load-balancer-scheme";
 
 fn edge() -> Value {
     let servers =
@@ -36,7 +34,7 @@ fn a_gateway_without_pods_is_closed_by_a_policy_of_any_namespace_that_may_select
         let policy = istio("AuthorizationPolicy", "shop/nobody", spec);
         let conversion = in_shop(&[edge(), policy.clone()]);
         assert_eq!(is_closed(&conversion), may_select, "{spec}");
-        assert_eq!(conversion.converted < conversion.read, may_select, "{spec}");
+        assert_eq!(conversion.converted < conversion.read, may_select && spec != SELECTOR, "{spec}");
         assert!(!is_closed(&in_shop(&[edge(), policy, pod()])), "{spec}");
     }
 }
@@ -46,33 +44,6 @@ fn a_guessed_label_does_not_open_a_gateway() {
     let open = "selector: {matchLabels: {app: istio-ingressgateway}}, rules: [{}]";
     let open = istio("AuthorizationPolicy", "istio-system/open", open);
     assert!(is_closed(&in_shop(&[edge(), open, istio("AuthorizationPolicy", "istio-system/nobody", "")])));
-}
-
-#[test]
-fn a_private_gateway_does_not_become_public() {
-    for (kind, annotations, ranges, is_private) in [
-        ("LoadBalancer", json!({}), json!([]), false),
-        ("LoadBalancer", json!({AWS_TYPE: "external"}), json!([]), true),
-        ("LoadBalancer", json!({AWS_TYPE: "external", AWS_SCHEME: "internet-facing"}), json!([]), false),
-        ("ClusterIP", json!({}), json!([]), true),
-        ("LoadBalancer", json!({}), json!(["192.0.2.0/24"]), true),
-        ("LoadBalancer", json!({"networking.gke.io/load-balancer-type": "Internal"}), json!([]), true),
-        ("LoadBalancer", json!({"service.beta.kubernetes.io/azure-load-balancer-internal": "true"}), json!([]), true),
-    ] {
-        let mut service = json!({
-            "kind": "Service", "metadata": {"namespace": "istio-system", "name": "ingress", "annotations": annotations},
-            "spec": {"type": kind, "selector": {"istio": "ingressgateway"}, "loadBalancerSourceRanges": ranges},
-        });
-        service["spec"]["ports"] = json!([{"port": 80}]);
-        assert!(is_closed(&in_shop(&[edge(), pod(), service.clone()])), "{service}");
-
-        service["spec"]["ports"] = json!([{"port": 80}, {"port": 7000, "targetPort": 81}]);
-        assert_eq!(is_closed(&in_shop(&[edge(), pod(), service.clone()])), is_private, "{service}");
-
-        service["metadata"]["namespace"] = json!("istio-ingress");
-        service["spec"]["selector"]["app"] = json!("ingress");
-        assert_eq!(is_closed(&in_shop(&[edge(), service.clone()])), is_private, "without pods: {service}");
-    }
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 mod authorization;
 mod destination_rules;
+mod entrances;
 mod gateways;
+mod missing;
 mod ports;
 mod reference;
 mod verdicts;

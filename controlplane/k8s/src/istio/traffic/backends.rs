@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::destination_rule::subset_labels;
 use super::virtual_service::Route;
 use crate::istio::field::Field;
+use crate::istio::input::service_key;
 use crate::istio::output::{Output, label};
 use crate::kubernetes::Key;
 use crate::kubernetes::api::{PortRef, Service};
@@ -38,18 +39,30 @@ impl Route<'_> {
         let subset = destination.get("subset");
         let subset_name = subset.text().unwrap_or_default();
         let chosen = destination.get("port").get("number").port();
-        let service = self.input.require_host(&destination.get("host"))?;
+        let host = destination.get("host");
+        if self.input.host(&host).is_none()
+            && let Some(key) = service_key(&host)
+        {
+            let Some(port) = chosen.filter(|_| subset_name.is_empty()) else {
+                host.report(&format!("the port or the subset depends on the Service {key}: add it to the input"));
+                return None;
+            };
+            host.note(&format!("the Service {key} is not in the input"));
+            return Some(self.reference(&key, port, output));
+        }
+
+        let service = self.input.require_host(&host)?;
         if service.spec.external_name.is_some() {
             destination.report("an ExternalName Service cannot be a backend");
             return None;
         }
 
         let ports: Vec<_> = service.tcp_port_numbers().collect();
-        let port = chosen.unwrap_or(if let [only] = ports[..] { only } else { self.port });
-        if !ports.contains(&port) {
-            destination.report(&format!("the Service {} has no port {port}", service.key()));
+        let port = chosen.or(if let [only] = ports[..] { Some(only) } else { self.port });
+        let Some(port) = port.filter(|port| ports.contains(port)) else {
+            destination.report(&format!("expected one of the ports {ports:?} of the Service {}", service.key()));
             return None;
-        }
+        };
 
         let mut key = service.key();
         if !subset_name.is_empty() {
@@ -61,15 +74,19 @@ impl Route<'_> {
             };
             key.name = name;
         }
+        Some(self.reference(&key, port, output))
+    }
+
+    fn reference(&self, key: &Key, port: u16, output: &mut Output) -> Value {
         if self.gateway.is_some() {
-            output.grant(&self.resource, &self.key.namespace, &SERVICE, &key);
+            output.grant(&self.resource, &self.key.namespace, &SERVICE, key);
         }
 
         let mut backend = json!({"name": key.name, "port": port});
         if key.namespace != self.key.namespace {
-            backend["namespace"] = key.namespace.into();
+            backend["namespace"] = json!(key.namespace);
         }
-        Some(backend)
+        backend
     }
 
     /// The name of the Service for a subset, which is added unless the input has it.

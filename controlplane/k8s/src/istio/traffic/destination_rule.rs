@@ -9,11 +9,14 @@ use super::traffic_policy::Settings;
 use super::{Gateway, exported_to};
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
-use crate::istio::input::Input;
+use crate::istio::input::{Input, service_key};
 use crate::istio::output::Output;
 use crate::istio::workload::{Protocol, Workload};
 use crate::kubernetes::api::Service;
 use crate::kubernetes::{Key, Labels};
+
+/// What makes a name in a resource that of a Service.
+const SERVICE_PREFIX: &str = "svc:";
 
 struct Rule<'a> {
     spec: Field<'a>,
@@ -32,9 +35,9 @@ struct Rule<'a> {
 type Wishes<'a> = Vec<(&'a Value, Option<&'a Rule<'a>>)>;
 
 pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Output) {
-    let rules: Vec<_> = input.specs("DestinationRule").into_iter().map(|spec| Rule::read(input, spec)).collect();
+    let rules: Vec<_> = input.specs("DestinationRule").into_iter().map(Rule::read).collect();
     let mut callers = input.accounts();
-    callers.extend(gateways.iter().map(|gateway| (&gateway.key, Vec::from_iter(&gateway.pods))));
+    callers.extend(gateways.iter().map(|gateway| (&gateway.key, Vec::from_iter(&gateway.deployment.pods))));
 
     let mut used = BTreeSet::new();
     let mut overrides = BTreeMap::<&Key, Vec<Value>>::new();
@@ -61,6 +64,36 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Outp
         }
     }
 
+    for rule in rules.iter().filter(|rule| rule.has_settings()) {
+        let Some(service) = missing_pods(input, rule, &rules) else { continue };
+        rule.spec.get("host").note(&format!(
+            "the pods of {service} are not in the input, so the settings name the Service, which needs an account of its own"
+        ));
+        if rule.by_port.values().any(|settings| *settings != rule.general) {
+            rule.spec.get("trafficPolicy").get("portLevelSettings").narrow("all ports get the same settings");
+        }
+
+        let settings = rule.by_port.values().chain([&rule.general]).rfind(|settings| settings.is_set());
+        let Some(Settings { resolver, upstream }) = settings else { continue };
+        let name = format!("{SERVICE_PREFIX}{}", service.name);
+        if !resolver.is_null() {
+            let mut spec = resolver.clone();
+            spec["name"] = json!(name);
+            *output.shared(Kind::ServiceResolver, &Key::new(&service.namespace, &format!("svc-{}", service.name))) =
+                spec;
+            used.insert(&rule.spec.source.key);
+        }
+        for (caller, _) in
+            callers.iter().filter(|(_, pods)| !upstream.is_null() && pods.iter().any(|pod| rule.is_for(pod)))
+        {
+            let mut upstream = upstream.clone();
+            upstream["name"] = json!(name);
+            upstream["namespace"] = json!(service.namespace);
+            overrides.entry(*caller).or_default().push(upstream);
+            used.insert(&rule.spec.source.key);
+        }
+    }
+
     for (caller, list) in overrides {
         output.shared(Kind::ServiceDefaults, caller)["upstreamConfig"]["overrides"] = list.into();
     }
@@ -74,6 +107,17 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Outp
             "the traffic policy is left out: the input has no meshed pods or no callers for this host, or other rules override it",
         );
     }
+}
+
+/// The Service of a rule, if the input lacks its pods and no other rule has settings for it.
+fn missing_pods(input: &Input<'_>, rule: &Rule<'_>, all: &[Rule<'_>]) -> Option<Key> {
+    let key = rule.service.clone()?;
+    let service = input.service(&key.namespace, &key.name);
+    let has_pods = service.is_some_and(|service| {
+        service.pod_selector().is_none() || input.workloads.iter().any(|workload| workload.is_behind(service))
+    });
+    let is_alone = all.iter().filter(|other| other.service == rule.service && other.has_settings()).count() == 1;
+    (!has_pods && is_alone && input.is_meshed(&key.namespace)).then_some(key)
 }
 
 /// The Services of an account's workloads for which any rule has settings, each with all its rules.
@@ -144,16 +188,11 @@ fn choose(wishes: &Wishes<'_>, account: &Key, limit: &str) -> Option<Value> {
 }
 
 impl<'a> Rule<'a> {
-    fn read(input: &Input<'_>, spec: Field<'a>) -> Self {
+    fn read(spec: Field<'a>) -> Self {
         // Subsets matter only to the routes that name them.
         for subset in spec.get("subsets").items() {
             subset.get("name").text();
             subset.get("labels").labels();
-            for (name, field) in subset.get("trafficPolicy").entries() {
-                if name != "tls" && name != "portLevelSettings" {
-                    field.refuse("a subset has no traffic policy of its own");
-                }
-            }
         }
         tls_settings(&spec).iter().for_each(check_tls);
 
@@ -165,26 +204,25 @@ impl<'a> Rule<'a> {
             }
         }
 
+        let general = with_subsets(&spec, Settings::read(&policy));
+
         let host = spec.get("host");
         if !host.is_set() {
             host.report("expected a host");
         }
         Self {
             host: host.text().unwrap_or_default(),
-            service: input.host(&host).map(Service::key),
+            service: service_key(&host),
             selector: spec.get("workloadSelector").get("matchLabels").labels(),
             exported: exported_to(&spec),
-            general: Settings::read(&policy),
+            general,
             by_port,
             spec,
         }
     }
 
     fn has_settings(&self) -> bool {
-        self.by_port
-            .values()
-            .chain([&self.general])
-            .any(|settings| !settings.resolver.is_null() || !settings.upstream.is_null())
+        self.general.is_set() || self.by_port.values().any(Settings::is_set)
     }
 
     fn overlaps(&self, other: &Self) -> bool {
@@ -213,6 +251,25 @@ impl<'a> Rule<'a> {
         let width = if self.service.is_some() { 0 } else { usize::MAX - self.host.len() };
         (width, self.selector.is_empty(), !self.spec.get("trafficPolicy").is_set())
     }
+}
+
+/// A subset has no settings of its own in weft. If all subsets have the same ones, the whole Service gets them.
+fn with_subsets(spec: &Field<'_>, general: Settings) -> Settings {
+    let policies: Vec<_> = spec.get("subsets").items().iter().map(|subset| subset.get("trafficPolicy")).collect();
+    let mut all: Vec<_> = policies.iter().map(Settings::read).collect();
+    let is_shared = !general.is_set() && all.windows(2).all(|pair| pair[0] == pair[1]);
+
+    for (policy, settings) in policies.iter().zip(&all) {
+        if !settings.is_set() || *settings == general {
+            continue;
+        }
+        if is_shared {
+            policy.narrow("the settings also apply to calls that name no subset");
+        } else {
+            policy.report("a subset has no traffic policy of its own");
+        }
+    }
+    if is_shared { all.pop().unwrap_or(general) } else { general }
 }
 
 /// The labels of a subset. `None` if they may be misspelled, or if rules disagree, so that they depend on the caller.

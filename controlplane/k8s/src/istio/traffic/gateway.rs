@@ -1,277 +1,248 @@
-//! Converts Istio's `Gateway` into that of the Gateway API.
+//! Converts Istio's Gateways into those of the Gateway API: one for each Service of each gateway deployment.
+
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use weft_model::names::namespace::DEFAULT;
 
-use super::{egress, hostname};
+use super::egress;
+use super::exposure::{Exposure, Reach};
+use super::gateway_pods::{Deployment, deployments};
+use super::listener::Listener;
+use super::virtual_service::ITEMS_MAX;
 use crate::istio::field::Field;
 use crate::istio::input::Input;
 use crate::istio::output::{Output, label};
-use crate::istio::workload::Workload;
-use crate::kubernetes::resource::{GATEWAY, HTTP_ROUTE, SECRET, TCP_ROUTE, TLS_ROUTE};
-use crate::kubernetes::{Key, Labels, Object, Resource};
+use crate::kubernetes::Key;
+use crate::kubernetes::resource::{GATEWAY, HTTP_ROUTE, SECRET, TRAFFIC_POLICY};
 use crate::names::GATEWAY_NAME_LABEL;
-
-/// The limit of the Gateway API.
-const LISTENERS_MAX: usize = 64;
 
 /// A gateway of weft, and what it was in Istio.
 pub(in crate::istio) struct Gateway {
-    /// The name in weft, which is also its identity.
     pub(in crate::istio) key: Key,
-    /// The name of Istio's `Gateway`; `None` for one of the Gateway API.
-    pub(in crate::istio) original: Option<Key>,
-    /// Istio's pods of the gateway; at least one.
-    pub(in crate::istio) pods: Vec<Workload>,
-    /// Whether the input lacks the pods, so that those of a default installation stand in.
-    pub(in crate::istio) is_guessed: bool,
+    /// The name in intentions. It differs from the key in weft's own namespace.
+    pub(in crate::istio) identity: Key,
+    pub(in crate::istio) deployment: Deployment,
+    /// Empty for a Gateway of the Gateway API, which is not printed.
     pub(super) listeners: Vec<Listener>,
 }
 
-pub(super) struct Listener {
-    pub(super) name: String,
-    pub(super) port: u16,
-    pub(super) hostname: String,
-    /// The namespace whose routes may attach; `None` for all.
-    pub(super) namespace: Option<String>,
-    /// The list of a VirtualService that applies, and the kind of route that it becomes. `None` for a redirect to HTTPS.
-    pub(super) routes: Option<(&'static str, Resource)>,
-    protocol: &'static str,
-    secret: Option<Key>,
-    /// The ConfigMap with the CA of the clients' certificates.
-    client_ca: Option<String>,
+/// The servers that share an address.
+struct Entrance<'a> {
+    exposure: Exposure,
+    listeners: Vec<Listener>,
+    /// The Gateways that have these servers.
+    specs: Vec<Field<'a>>,
 }
 
-impl Gateway {
-    pub(super) fn parent_reference(&self, listener: &Listener) -> Value {
-        json!({"name": self.key.name, "namespace": self.key.namespace, "sectionName": listener.name})
-    }
-}
+pub(in crate::istio) fn convert(input: &Input<'_>, output: &mut Output) -> Vec<Gateway> {
+    let mut specs = input.specs("Gateway");
+    specs.retain(|spec| !egress::is_gateway(spec) && is_usable(spec));
 
-pub(super) fn convert(input: &Input<'_>, output: &mut Output) -> Vec<Gateway> {
-    let mut gateways = Vec::new();
-    for spec in input.specs("Gateway").into_iter().filter(|spec| !egress::is_gateway(spec)) {
-        if let Some(mut gateway) = read(input, &spec) {
-            print(&mut gateway, output);
-            spec.note(&format!(
-                "{} gets its own pods and address, by default from a public load balancer",
-                gateway.key
-            ));
+    let mut gateways = Vec::<Gateway>::new();
+    for (deployment, specs) in deployments(input, &specs) {
+        for entrance in entrances(input, &deployment, &specs) {
+            let key = free_name(input, &gateways, &deployment, &entrance);
+            remark(&key, &deployment, &entrance);
+
+            let identity = identity(input, &key);
+            let gateway = Gateway { key, identity, deployment: deployment.clone(), listeners: entrance.listeners };
+            gateway.print(&entrance.exposure.reach, output);
             gateways.push(gateway);
         }
     }
 
     for object in &input.api_gateways {
-        if matches!(object.spec["gatewayClassName"].as_str(), Some("istio" | "weft")) {
-            gateways.push(of_gateway_api(input, object));
-        }
+        let deployment = Deployment::of_gateway_api(input, object);
+        let key = object.key();
+        gateways.push(Gateway { identity: identity(input, &key), key, deployment, listeners: Vec::new() });
     }
     gateways
 }
 
-fn of_gateway_api(input: &Input<'_>, object: &Object) -> Gateway {
-    let selector = Labels::from([(GATEWAY_NAME_LABEL.to_owned(), object.name().to_owned())]);
-    let mut pods = input.workloads.clone();
-    pods.retain(|workload| workload.account.namespace == object.namespace() && workload.has_labels(&selector));
-
-    let is_guessed = pods.is_empty();
-    if is_guessed {
-        pods.push(generated_pods(object));
-    }
-    Gateway { key: object.key(), original: None, pods, is_guessed, listeners: Vec::new() }
-}
-
-/// The pods that Istio creates for a Gateway of the Gateway API.
-fn generated_pods(object: &Object) -> Workload {
-    let mut labels: Labels = crate::lenient::decode(&object.spec["infrastructure"]["labels"]);
-    if labels.is_empty() {
-        labels.clone_from(object.labels());
-    }
-    for key in [GATEWAY_NAME_LABEL, "istio.io/gateway-name"] {
-        labels.insert(key.to_owned(), object.name().to_owned());
-    }
-
-    let account = Key::new(object.namespace(), &format!("{}-istio", object.name()));
-    Workload { account, labels, ..Workload::default() }
-}
-
-fn read(input: &Input<'_>, spec: &Field<'_>) -> Option<Gateway> {
-    let selector = spec.get("selector").labels();
-    if selector.values().any(|value| value.contains("eastwest")) {
+fn is_usable(spec: &Field<'_>) -> bool {
+    if spec.get("selector").labels().values().any(|value| value.contains("eastwest")) {
         spec.refuse("a gateway between clusters is not converted: use a mesh gateway");
-        return None;
+        return false;
     }
+
     let servers = spec.get("servers");
     if !spec.source.root().is_understood_except(&[&servers]) {
         spec.refuse("the gateway is left out");
-        return None;
+        return false;
     }
+    if servers.items().is_empty() {
+        spec.source.mark_needless("it has no servers");
+        return false;
+    }
+    true
+}
 
-    let mut pods = input.workloads.clone();
-    pods.retain(|workload| (workload.is_gateway || !selector.is_empty()) && workload.has_labels(&selector));
-    let is_guessed = pods.is_empty();
-    if is_guessed {
-        if selector.get("istio").is_none_or(|name| name != "ingressgateway") {
-            spec.refuse(
-                "the selected gateway pods are not in the input, so their policies are unknown: add their Deployment",
-            );
-            return None;
+/// Groups the servers by the Service that exposes them, because one deployment can have public and private ports.
+fn entrances<'a>(input: &Input<'_>, deployment: &Deployment, specs: &[Field<'a>]) -> Vec<Entrance<'a>> {
+    let mut entrances = Vec::<Entrance<'a>>::new();
+    for spec in specs {
+        for server in spec.get("servers").items() {
+            let Some(mut listener) = Listener::read(&server, deployment.namespace()) else { continue };
+            let (exposure, port) = Exposure::of(input, deployment, listener.port);
+            listener.port = port;
+
+            let known = entrances.iter().position(|entrance| entrance.exposure == exposure);
+            let position = known.unwrap_or(entrances.len());
+            if known.is_none() {
+                entrances.push(Entrance { exposure, listeners: Vec::new(), specs: Vec::new() });
+            }
+
+            let entrance = &mut entrances[position];
+            listener.add_to(&mut entrance.listeners, &server);
+            if entrance.specs.last().is_none_or(|last| last.source.key != spec.source.key) {
+                entrance.specs.push(spec.clone());
+            }
         }
-        pods.push(default_pods(input, selector));
     }
-
-    let mut listeners = Vec::new();
-    for server in servers.items() {
-        add_server(&server, &pods[0].account.namespace, &mut listeners);
-    }
-    if !(1..=LISTENERS_MAX).contains(&listeners.len()) {
-        servers.report(&format!("the gateway is left out: expected 1 to {LISTENERS_MAX} usable hosts"));
-        return None;
-    }
-
-    if is_guessed && listeners.iter().any(|listener| listener.secret.is_some()) {
-        let namespace = &input.root_namespace;
-        servers
-            .note(&format!("the gateway's Deployment is not in the input, so its Secrets are expected in {namespace}"));
-    }
-
-    let original = spec.source.key.clone();
-    Some(Gateway { key: free_name(input, &original), original: Some(original), pods, is_guessed, listeners })
+    entrances
 }
 
-/// The ingress gateway that `istioctl install` creates.
-fn default_pods(input: &Input<'_>, mut labels: Labels) -> Workload {
-    labels.entry("app".to_owned()).or_insert_with(|| "istio-ingressgateway".to_owned());
-    let account = Key::new(&input.root_namespace, "istio-ingressgateway-service-account");
-    Workload { account, labels, ..Workload::default() }
-}
+/// The controller creates a Deployment, a Service and an account with the Gateway's name, so nothing else may have it.
+fn free_name(input: &Input<'_>, earlier: &[Gateway], deployment: &Deployment, entrance: &Entrance<'_>) -> Key {
+    let name = match &entrance.specs[..] {
+        [only] => &only.source.key.name,
+        _ => deployment.name(),
+    };
+    let is_taken = |key: &Key| {
+        let own = identity(input, key);
+        let mut owners = input.workloads.iter().filter_map(|workload| workload.owner.as_ref());
+        input.service(&key.namespace, &key.name).is_some_and(|service| service.label(GATEWAY_NAME_LABEL).is_none())
+            || owners.any(|owner| owner.namespace == key.namespace && owner.name == key.name)
+            || input.workloads.iter().any(|workload| identity(input, &workload.account) == own)
+            || input.api_gateways.iter().any(|gateway| identity(input, &gateway.key()) == own)
+            || earlier.iter().any(|gateway| gateway.identity == own)
+    };
 
-/// The controller creates a Service and an account with the Gateway's name, so no application may have it.
-fn free_name(input: &Input<'_>, original: &Key) -> Key {
-    let mut key = Key::new(&original.namespace, &label(&original.name));
-    while input.service(&key.namespace, &key.name).is_some_and(|service| service.label(GATEWAY_NAME_LABEL).is_none())
-        || input.workloads.iter().any(|workload| workload.account == key)
-        || input.api_gateways.iter().any(|gateway| gateway.key() == key)
-    {
+    let mut key = Key::new(namespace(input, deployment, &entrance.specs), &label(name));
+    while is_taken(&key) {
         key.name = label(&format!("{}-gateway", key.name));
     }
     key
 }
 
-/// Adds a listener for each host of a server, unless a part of the server is not converted.
-fn add_server(server: &Field<'_>, secret_namespace: &str, listeners: &mut Vec<Listener>) {
-    let port = server.get("port");
-    let tls = server.get("tls");
-    server.get("name").text();
-    port.get("name").text();
-
-    let mode = tls.get("mode").text().unwrap_or("PASSTHROUGH");
-    let credential = tls.get("credentialName").text();
-    let redirects = tls.get("httpsRedirect").flag() == Some(true);
-    let declared = port.get("protocol").text().unwrap_or_default().to_uppercase();
-    let (protocol, routes) = match (declared.as_str(), mode, credential) {
-        ("HTTP" | "HTTP2" | "GRPC", "PASSTHROUGH", None) if redirects => ("HTTP", None),
-        ("HTTP" | "HTTP2" | "GRPC", "PASSTHROUGH", None) => ("HTTP", Some(("http", HTTP_ROUTE))),
-        ("HTTPS", "SIMPLE" | "MUTUAL", Some(_)) => ("HTTPS", Some(("http", HTTP_ROUTE))),
-        ("TLS", "SIMPLE" | "MUTUAL", Some(_)) => ("TLS", Some(("tcp", TLS_ROUTE))),
-        ("HTTPS" | "TLS", "PASSTHROUGH", None) => ("TLS", Some(("tls", TLS_ROUTE))),
-        ("TCP" | "MONGO" | "MYSQL" | "REDIS", "PASSTHROUGH", None) => ("TCP", Some(("tcp", TCP_ROUTE))),
-        _ => return server.refuse("expected HTTP, TCP, TLS passthrough, or SIMPLE or MUTUAL with a credentialName"),
-    };
-    if tls.get("minProtocolVersion").text().is_some_and(|version| !["TLSV1_2", "TLS_AUTO"].contains(&version)) {
-        tls.get("minProtocolVersion").refuse("a Gateway accepts TLS 1.2 and 1.3");
-    }
-
-    let Some(number) = port.get("number").port() else { return server.refuse("expected port.number") };
-    let hosts = server.get("hosts").texts();
-    let secret = credential.map(|name| Key::new(secret_namespace, name));
-    let client_ca = if mode == "MUTUAL" { credential.map(|name| format!("{name}-cacert")) } else { None };
-    let mut terminating = listeners.iter().filter(|other| other.port == number && other.secret.is_some());
-    if secret.is_some() && terminating.any(|other| other.client_ca != client_ca) {
-        tls.report("all servers of a port must require the same client certificates");
-    }
-    if !server.is_converted() {
-        return server.report("the server is left out");
-    }
-    if let Some(name) = &client_ca {
-        tls.note(&format!(
-            "clients are refused until the ConfigMap {}/{name} has their CA in ca.crt",
-            server.namespace()
-        ));
-    }
-
-    for host in hosts {
-        let (namespace, host) = host.split_once('/').unwrap_or(("*", host));
-        let hostname = hostname(host);
-        if listeners.iter().any(|other| other.port == number && (other.hostname == hostname || protocol == "TCP")) {
-            server.get("hosts").report(&format!("{host} is left out: port {number} already has a listener for it"));
-            continue;
-        }
-
-        let namespace = match namespace {
-            "*" => None,
-            "." => Some(server.namespace().to_owned()),
-            name => Some(name.to_owned()),
-        };
-        listeners.push(Listener {
-            name: label(format!("{}-{number}-{hostname}", protocol.to_lowercase()).trim_end_matches('-')),
-            port: number,
-            hostname,
-            namespace,
-            routes,
-            protocol,
-            secret: secret.clone(),
-            client_ca: client_ca.clone(),
-        });
+/// The controller accepts Gateways only in meshed namespaces and in its own.
+fn namespace<'a>(input: &'a Input<'_>, deployment: &'a Deployment, specs: &[Field<'a>]) -> &'a str {
+    let meshed = input.meshed_namespaces();
+    let first = specs[0].namespace();
+    if meshed.contains(first) && specs.iter().all(|spec| spec.namespace() == first) {
+        first
+    } else if meshed.contains(deployment.namespace()) {
+        deployment.namespace()
+    } else {
+        &input.options.weft_namespace
     }
 }
 
-fn print(gateway: &mut Gateway, output: &mut Output) {
-    let mut listeners = Vec::new();
-    let mut validations = Vec::new();
-    for listener in &gateway.listeners {
-        listeners.push(listener_spec(listener));
-        if let Some(secret) = &listener.secret {
-            output.grant(&GATEWAY, &gateway.key.namespace, &SECRET, secret);
+fn identity(input: &Input<'_>, key: &Key) -> Key {
+    if key.namespace == input.options.weft_namespace { Key::new(DEFAULT, &key.name) } else { key.clone() }
+}
+
+fn remark(key: &Key, deployment: &Deployment, entrance: &Entrance<'_>) {
+    for spec in &entrance.specs {
+        let start = format!("the Gateway {key} gets its own pods and address");
+        match &entrance.exposure.reach {
+            Reach::Public => spec.note(&format!("{start}, by default from a public load balancer")),
+            Reach::Restricted { networks, .. } if networks.is_empty() => {
+                spec.note(&format!("{start}, from a load balancer with the restricting annotations of Istio's"));
+            }
+            Reach::Restricted { .. } => {
+                spec.narrow(&format!("{start}, and also applies loadBalancerSourceRanges to clients in the cluster"));
+            }
+            Reach::Nodes => spec.note(&format!("{start}, and new node ports")),
+            Reach::Cluster => spec.note(&format!("{start}, from a ClusterIP Service of the same name")),
+            Reach::Doubtful(why) => spec.narrow(&format!(
+                "{start}, only inside the cluster, because {why}: to publish it, change spec.infrastructure.annotations"
+            )),
         }
-        if let Some(name) = &listener.client_ca {
-            let references = json!([{"group": "", "kind": "ConfigMap", "name": name}]);
-            let validation = json!({"port": listener.port, "tls": {"validation": {"caCertificateRefs": references}}});
-            if !validations.contains(&validation) {
-                validations.push(validation);
+
+        let is_own = |listener: &&Listener| listener.hosts[0].gateway == spec.source.key;
+        for listener in entrance.listeners.iter().filter(is_own) {
+            if listener.secret.is_some() && deployment.guess.is_some() {
+                let namespace = deployment.namespace();
+                spec.note(&format!(
+                    "the gateway's Deployment is not in the input, so its Secrets are expected in {namespace}"
+                ));
+            }
+            if let Some(name) = &listener.client_ca {
+                spec.note(&format!(
+                    "clients are refused until the ConfigMap {}/{name} has their CA in ca.crt",
+                    key.namespace
+                ));
             }
         }
     }
-
-    let mut spec = json!({"gatewayClassName": "weft", "listeners": listeners});
-    if !validations.is_empty() {
-        spec["tls"]["frontend"] = json!({"default": {}, "perPort": validations});
-    }
-    gateway.key.name = output.add(&GATEWAY, &gateway.key, spec);
-
-    for listener in gateway.listeners.iter().filter(|listener| listener.routes.is_none()) {
-        let filter = json!({"type": "RequestRedirect", "requestRedirect": {"scheme": "https", "statusCode": 301}});
-        let spec = json!({"parentRefs": [gateway.parent_reference(listener)], "rules": [{"filters": [filter]}]});
-        let name = format!("{}-{}-redirect", gateway.key.name, listener.name);
-        output.add(&HTTP_ROUTE, &Key::new(&gateway.key.namespace, &name), spec);
-    }
 }
 
-fn listener_spec(listener: &Listener) -> Value {
-    let mut spec = json!({"name": listener.name, "port": listener.port, "protocol": listener.protocol});
-    if !listener.hostname.is_empty() && listener.protocol != "TCP" {
-        spec["hostname"] = json!(listener.hostname);
+impl Gateway {
+    /// Whether the user has written the Gateway and its routes.
+    pub(in crate::istio) const fn is_of_gateway_api(&self) -> bool {
+        self.listeners.is_empty()
     }
 
-    if let Some(Key { namespace, name }) = &listener.secret {
-        spec["tls"] = json!({"mode": "Terminate", "certificateRefs": [{"name": name, "namespace": namespace}]});
-    } else if listener.protocol == "TLS" {
-        spec["tls"]["mode"] = json!("Passthrough");
+    pub(super) fn parent_reference(&self, listener: &Listener) -> Value {
+        json!({"name": self.key.name, "namespace": self.key.namespace, "sectionName": listener.name()})
     }
 
-    spec["allowedRoutes"]["namespaces"] = match &listener.namespace {
-        _ if listener.routes.is_none() => json!({"from": "Same"}),
-        Some(name) => json!({"from": "Selector", "selector": {"matchLabels": {"kubernetes.io/metadata.name": name}}}),
-        None => json!({"from": "All"}),
-    };
-    spec
+    /// Adds a TrafficPolicy for the whole Gateway.
+    pub(in crate::istio) fn restrict(&self, suffix: &str, mut spec: Value, output: &mut Output) {
+        spec["targetRefs"] = json!([{"group": GATEWAY.group, "kind": GATEWAY.kind, "name": self.key.name}]);
+        output.add(&TRAFFIC_POLICY, &Key::new(&self.key.namespace, &format!("{}-{suffix}", self.key.name)), spec);
+    }
+
+    fn print(&self, reach: &Reach, output: &mut Output) {
+        let mut validations = Vec::new();
+        for listener in &self.listeners {
+            if let Some(secret) = &listener.secret {
+                output.grant(&GATEWAY, &self.key.namespace, &SECRET, secret);
+            }
+            if let Some(name) = &listener.client_ca {
+                let references = json!([{"group": "", "kind": "ConfigMap", "name": name}]);
+                let validation =
+                    json!({"port": listener.port, "tls": {"validation": {"caCertificateRefs": references}}});
+                if !validations.contains(&validation) {
+                    validations.push(validation);
+                }
+            }
+            self.print_redirects(listener, output);
+        }
+
+        let listeners: Vec<_> = self.listeners.iter().map(|listener| listener.spec(&self.key.namespace)).collect();
+        let mut spec = json!({"gatewayClassName": "weft", "listeners": listeners});
+        spec["infrastructure"]["annotations"] = json!(reach.annotations());
+        if !validations.is_empty() {
+            spec["tls"]["frontend"] = json!({"default": {}, "perPort": validations});
+        }
+        output.add(&GATEWAY, &self.key, spec);
+
+        // kube-proxy enforces only the Service's field, and not every load balancer reads the annotation.
+        if let Reach::Restricted { networks, .. } = reach
+            && !networks.is_empty()
+        {
+            self.restrict("networks", json!({"sourceRanges": {"allowDirect": networks}}), output);
+        }
+    }
+
+    fn print_redirects(&self, listener: &Listener, output: &mut Output) {
+        let redirecting = listener.hosts.iter().filter(|host| host.redirects);
+        let mut names: BTreeSet<_> = redirecting.map(|host| host.name.as_str()).collect();
+        let has_all = names.remove("");
+        let names = Vec::from_iter(names);
+
+        let filter = json!({"type": "RequestRedirect", "requestRedirect": {"scheme": "https", "statusCode": 301}});
+        let key = Key::new(&self.key.namespace, &format!("{}-{}-redirect", self.key.name, listener.name()));
+        for hostnames in names.chunks(ITEMS_MAX).chain(has_all.then_some(&[][..])) {
+            let parents = [self.parent_reference(listener)];
+            output.add(
+                &HTTP_ROUTE,
+                &key,
+                json!({"parentRefs": parents, "hostnames": hostnames, "rules": [{"filters": [filter]}]}),
+            );
+        }
+    }
 }

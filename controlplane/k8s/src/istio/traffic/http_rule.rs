@@ -24,7 +24,7 @@ impl Route<'_> {
             for given in self.matches(rule) {
                 let condition = condition(&given);
                 let mut converted = json!({"matches": [condition]});
-                self.add_action(rule, position, &mut converted, output);
+                self.add_action(rule, &given, position, &mut converted, output);
                 if !self.is_converted(rule, &given) {
                     rule.report("the requests that this rule may match get status 500");
                     converted = json!({"matches": [condition]});
@@ -39,9 +39,16 @@ impl Route<'_> {
         rules
     }
 
-    fn add_action(&self, rule: &Field<'_>, position: usize, converted: &mut Value, output: &mut Output) {
+    fn add_action(
+        &self,
+        rule: &Field<'_>,
+        given: &Field<'_>,
+        position: usize,
+        converted: &mut Value,
+        output: &mut Output,
+    ) {
         rule.get("name").text();
-        rule.get("directResponse").refuse_if_set("use respond in a ServiceRouter");
+        direct_response(&rule.get("directResponse"));
         rule.get("delegate").refuse_if_set("move the delegate's rules into this VirtualService");
         let mut filters = header_filters(&rule.get("headers"));
         filters.push(cors(&rule.get("corsPolicy")));
@@ -57,7 +64,7 @@ impl Route<'_> {
             // Istio has no default timeout.
             converted["timeouts"]["request"] = rule.get("timeout").duration_text().as_deref().unwrap_or("0s").into();
 
-            filters.push(rewrite(&rule.get("rewrite"), &converted["matches"][0]));
+            filters.push(rewrite(&rule.get("rewrite"), given, &converted["matches"][0]));
             filters.extend(self.mirrors(rule, output));
         }
 
@@ -113,6 +120,16 @@ impl Route<'_> {
             "extensionRef",
             json!({"group": TRAFFIC_POLICY.group, "kind": TRAFFIC_POLICY.kind, "name": name}),
         )
+    }
+}
+
+/// A rule without backends answers with status 500, which can stand in for another error.
+fn direct_response(given: &Field<'_>) {
+    given.get("body").get("string").text();
+    if given.get("status").number().is_some_and(|status| status >= 400) {
+        given.narrow("the requests get status 500 and no body; for a Service, use respond in a ServiceRouter");
+    } else {
+        given.refuse_if_set("use respond in a ServiceRouter");
     }
 }
 
@@ -234,6 +251,9 @@ fn header_changes(given: &Field<'_>) -> Value {
 }
 
 fn redirect(given: &Field<'_>) -> Value {
+    if given.get("derivePort").text() == Some("FROM_REQUEST_PORT") {
+        given.get("derivePort").report("a redirect with a scheme leads to the usual port of that scheme");
+    }
     let settings = json!({
         "scheme": given.get("scheme").text(),
         "hostname": host(&given.get("authority")),
@@ -245,13 +265,14 @@ fn redirect(given: &Field<'_>) -> Value {
 }
 
 /// Istio replaces what the rule has matched: a prefix, or else the whole path.
-fn rewrite(given: &Field<'_>, condition: &Value) -> Value {
+fn rewrite(given: &Field<'_>, matched: &Field<'_>, condition: &Value) -> Value {
     let uri = given.get("uri");
+    let is_prefix = matched.get("uri").get("prefix").is_set();
     let path = match (uri.text(), condition["path"]["type"].as_str()) {
         (Some(new), Some("PathPrefix")) => json!({"type": "ReplacePrefixMatch", "replacePrefixMatch": new}),
-        (Some(new), Some("Exact")) => full_path(new),
+        (Some(new), _) if !is_prefix => full_path(new),
         _ => {
-            uri.refuse_if_set("only a case-sensitive exact path or prefix can be rewritten");
+            uri.refuse_if_set("only a plain, case-sensitive prefix can be rewritten");
             Value::Null
         }
     };
@@ -273,7 +294,7 @@ fn host(authority: &Field<'_>) -> Option<String> {
 fn cors(given: &Field<'_>) -> Value {
     let mut origins = given.get("allowOrigin").texts();
     for origin in given.get("allowOrigins").items() {
-        origins.extend(origin.get("exact").text());
+        origins.extend(origin.get("exact").text().or(origin_pattern(&origin)));
     }
     if origins.iter().any(|origin| *origin != "*" && origin.contains('*')) {
         given.report("a * inside an origin is a wildcard in weft, but not in Istio");
@@ -287,7 +308,25 @@ fn cors(given: &Field<'_>) -> Value {
         "allowCredentials": given.get("allowCredentials").flag(),
         "maxAge": given.get("maxAge").duration().map(|age| age.as_secs().max(1)),
     });
-    filter("CORS", "cors", settings)
+    given.get("unmatchedPreflights").text();
+    if origins.is_empty() { Value::Null } else { filter("CORS", "cors", settings) }
+}
+
+/// The origin for a regular expression or a prefix, which allows at most as much.
+fn origin_pattern<'a>(origin: &Field<'a>) -> Option<&'a str> {
+    let regex = origin.get("regex");
+    match regex.text() {
+        Some(".*" | ".+" | "^.*$") => return Some("*"),
+        Some(_) => {
+            regex.narrow("browsers are not told to allow these origins: list them in allowOrigins of the filter")
+        }
+        None => {}
+    }
+
+    let prefix = origin.get("prefix").text()?;
+    origin.get("prefix").narrow("only the origin that equals the prefix is allowed");
+    Some(prefix)
+        .filter(|prefix| prefix.split_once("://").is_some_and(|(_, host)| !host.is_empty() && !host.contains('/')))
 }
 
 fn percentage(given: &Field<'_>) -> Option<f64> {

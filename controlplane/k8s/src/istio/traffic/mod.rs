@@ -3,14 +3,19 @@
 mod backends;
 mod destination_rule;
 mod egress;
+mod exposure;
 mod gateway;
+mod gateway_pods;
 mod http_rule;
+mod listener;
 mod service_entry;
 mod sidecar;
+mod tls_options;
 mod traffic_policy;
 mod virtual_service;
 
 pub(super) use gateway::Gateway;
+pub(super) use gateway_pods::suggests_gateway;
 
 use super::field::Field;
 use super::input::Input;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
 use super::destination_rule::adds_no_tls;
@@ -112,7 +112,9 @@ fn read<'a>(input: &Input<'_>, spec: &Field<'a>) -> Vec<Destination<'a>> {
     for port in spec.get("ports").items() {
         port.get("name").text();
         if port.get("protocol").text().is_some_and(|protocol| protocol.eq_ignore_ascii_case("UDP")) {
-            port.report("UDP bypasses the proxy");
+            port.skip();
+            port.note("UDP bypasses the proxies of both meshes");
+            continue;
         }
         let number = port.get("number").port();
         if port.get("targetPort").port().is_some_and(|target| Some(target) != number) {
@@ -120,7 +122,7 @@ fn read<'a>(input: &Input<'_>, spec: &Field<'a>) -> Vec<Destination<'a>> {
         }
         ports.extend(number);
     }
-    if ports.is_empty() || addresses.is_empty() {
+    if spec.get("ports").items().is_empty() || addresses.is_empty() {
         spec.report("expected hosts and ports");
     }
 
@@ -153,12 +155,29 @@ fn check_direct(input: &Input<'_>, spec: &Field<'_>, host: &str) {
             continue;
         }
 
-        let is_kept = if other.source.kind == "DestinationRule" { adds_no_tls(&other) } else { other.is_converted() };
+        let is_kept = if other.source.kind == "DestinationRule" {
+            adds_no_tls(&other)
+        } else {
+            only_tunes(&other, host) || (egress::is_route(input, &other) && other.is_converted())
+        };
         if !is_kept {
             let source = other.source;
             spec.get("hosts").report(&format!("the {} {} for {host} is not converted", source.kind, source.key));
         }
     }
+}
+
+/// Whether a VirtualService passes all requests for a host on unchanged, with a timeout or retries.
+fn only_tunes(spec: &Field<'_>, host: &str) -> bool {
+    let only_tunes = |rule: &Value| {
+        let mut names = rule.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+        let destination = json!({"host": host});
+        let is_direct = |item: &Value| item["destination"] == destination && item["headers"].is_null();
+        names.all(|name| ["name", "route", "timeout", "retries"].contains(&name))
+            && rule["route"].as_array().is_some_and(|items| items.iter().all(is_direct))
+    };
+    let has_other_rules = !spec.view("tcp").is_null() || !spec.view("tls").is_null();
+    !has_other_rules && spec.view("http").as_array().is_some_and(|rules| rules.iter().all(only_tunes))
 }
 
 /// Returns the destination's name.

@@ -11,6 +11,7 @@ use crate::kubernetes::Key;
 const EJECTED_PERCENT_MAX: u64 = 70;
 
 /// A part is null if the policy does not set it.
+#[derive(PartialEq)]
 pub(super) struct Settings {
     /// The spec of the called account's resolver.
     pub(super) resolver: Value,
@@ -41,8 +42,40 @@ impl Settings {
                 upstream = Value::Null;
             }
         }
-        Self { resolver, upstream }
+
+        let settings = Self { resolver, upstream };
+        for (field, why) in unsupported(policy).iter().filter(|(field, _)| field.is_set()) {
+            field.skip();
+            if settings.is_set() {
+                field.narrow(&format!("only the other settings apply: {why}"));
+            } else {
+                field.report(why);
+            }
+        }
+        settings
     }
+
+    pub(super) fn is_set(&self) -> bool {
+        !self.resolver.is_null() || !self.upstream.is_null()
+    }
+}
+
+/// The fields that weft has no setting for, and that restrict no caller.
+fn unsupported<'a>(policy: &Field<'a>) -> Vec<(Field<'a>, &'static str)> {
+    let tcp = policy.get("connectionPool").get("tcp");
+    let detection = policy.get("outlierDetection");
+    let mut fields = vec![
+        (tcp.get("idleTimeout"), "a caller has no idle timeout for TCP connections to one service"),
+        (tcp.get("maxConnectionDuration"), "set maxConnectionAge in the called account's ServiceDefaults"),
+        (detection.get("splitExternalLocalOriginErrors"), "weft counts failed connections and responses together"),
+        (detection.get("consecutiveLocalOriginFailures"), "weft counts failed connections and responses together"),
+    ];
+
+    let locality = policy.get("loadBalancer").get("localityLbSetting");
+    if locality.get("enabled").flag() != Some(false) {
+        fields.push((locality, "weft does not know the zones of pods"));
+    }
+    fields
 }
 
 fn panic_threshold(detection: &Field<'_>) -> Option<u64> {
@@ -64,10 +97,6 @@ fn resolver(given: &Field<'_>) -> Value {
     let window = warmup.get("duration").duration_text().or(given.get("warmupDurationSecs").duration_text());
     balancer["slowStart"] = json!({"window": window, "minPercent": warmup.get("minimumPercent").percent()});
 
-    let locality = given.get("localityLbSetting");
-    if locality.get("enabled").flag() != Some(false) {
-        locality.refuse_if_set("weft does not know the zones of pods");
-    }
     json!({"loadBalancer": balancer})
 }
 
@@ -147,12 +176,12 @@ fn outlier_detection(given: &Field<'_>) -> Value {
         return Value::Null;
     }
 
-    given.get("consecutiveErrors").refuse_if_set("Istio has replaced this field by consecutiveGatewayErrors");
+    let gateway_failures = given.get("consecutiveGatewayErrors").number().or(given.get("consecutiveErrors").number());
     let failures = given.get("consecutive5xxErrors").number();
     json!({
         "maxFailures": failures,
         "enforcingConsecutive5xx": if failures == Some(0) { 0 } else { 100 },
-        "gatewayFailures": given.get("consecutiveGatewayErrors").number(),
+        "gatewayFailures": gateway_failures,
         "interval": given.get("interval").duration_text(),
         "baseEjectionTime": given.get("baseEjectionTime").duration_text(),
         "maxEjectionPercent": given.get("maxEjectionPercent").number().filter(|percent| *percent > 0).unwrap_or(10),

@@ -1,20 +1,23 @@
 //! Converts a `VirtualService` into a route of the Gateway API for each port and listener to which it applies.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
-use super::gateway::{Gateway, Listener};
+use super::gateway::Gateway;
+use super::listener::{Host, Listener};
 use super::{egress, exported_to, hostname};
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
-use crate::istio::input::Input;
-use crate::istio::output::Output;
+use crate::istio::input::{Input, service_key};
+use crate::istio::output::{Output, label};
 use crate::istio::workload::Protocol;
 use crate::kubernetes::api::Service;
 use crate::kubernetes::resource::{HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE};
 use crate::kubernetes::{Key, Resource};
 
 /// The most rules, and the most host names, that the Gateway API allows in one route.
-const ITEMS_MAX: usize = 16;
+pub(super) const ITEMS_MAX: usize = 16;
 /// The name that stands for all sidecars in a list of gateways.
 pub(super) const MESH: &str = "mesh";
 
@@ -25,7 +28,8 @@ pub(super) struct Route<'a> {
     pub(super) key: Key,
     /// The name of Istio's Gateway; `None` if the parent is a Service.
     pub(super) gateway: Option<&'a Key>,
-    pub(super) port: u16,
+    /// `None` if the parent is not in the input.
+    pub(super) port: Option<u16>,
     /// Whether the VirtualService has no unknown field outside its rules. Such a field might restrict them.
     pub(super) is_understood: bool,
     parent: Value,
@@ -33,32 +37,14 @@ pub(super) struct Route<'a> {
 }
 
 pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Output) {
-    let mut routed = Vec::<(Key, Key)>::new();
+    let mut routed = BTreeMap::new();
     for spec in input.specs("VirtualService").into_iter().filter(|spec| !egress::is_route(input, spec)) {
         let names = spec.get("gateways").texts();
         if names.is_empty() || names.contains(&MESH) {
-            for host in spec.get("hosts").items() {
-                let Some(service) = input.require_host(&host) else { continue };
-                match routed.iter().find(|(key, _)| *key == service.key()) {
-                    Some((_, owner)) if *owner == spec.source.key => {}
-                    Some((_, owner)) => host.report(&format!("the VirtualService {owner} already has this host")),
-                    None => {
-                        routed.push((service.key(), spec.source.key.clone()));
-                        for_service(input, &spec, service, output);
-                    }
-                }
-            }
+            for_sidecars(input, &spec, &mut routed, output);
         }
-
         for name in names.into_iter().filter(|name| *name != MESH) {
-            let key = gateway_key(name, spec.namespace());
-            let Some(gateway) = gateways.iter().find(|gateway| gateway.original.as_ref() == Some(&key)) else {
-                spec.get("gateways").report(&format!("the Gateway {key} is not in the input, or was left out"));
-                continue;
-            };
-            for listener in &gateway.listeners {
-                for_listener(input, &spec, gateway, listener, output);
-            }
+            for_gateway(input, &spec, &gateway_key(name, spec.namespace()), gateways, output);
         }
 
         is_understood(&spec);
@@ -67,6 +53,56 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Outp
                 rule.refuse("the rule applies to no converted port or listener");
             }
         }
+    }
+}
+
+/// `routed` has the Services that already have routes, each with its VirtualService.
+fn for_sidecars(input: &Input<'_>, spec: &Field<'_>, routed: &mut BTreeMap<Key, Key>, output: &mut Output) {
+    let has_gateway = spec.get("gateways").texts().iter().any(|name| *name != MESH);
+    for host in spec.get("hosts").items() {
+        let Some(key) = service_key(&host) else {
+            if has_gateway && !host.text().is_some_and(|name| name.starts_with('*') && name.ends_with(".local")) {
+                host.narrow("pods reach this host through DNS and the Gateway; in Istio, their sidecars route it");
+            } else {
+                input.require_host(&host);
+            }
+            continue;
+        };
+
+        if let Some(owner) = routed.get(&key) {
+            if *owner != spec.source.key {
+                host.report(&format!("the VirtualService {owner} already has this host"));
+            }
+            continue;
+        }
+        if !input.is_meshed(&key.namespace) {
+            host.report(&format!("routes apply only to the Services of meshed namespaces: label {}", key.namespace));
+        }
+        match input.host(&host) {
+            Some(service) => for_service(input, spec, service, output),
+            None => for_missing_service(input, spec, &host, &key, output),
+        }
+        routed.insert(key, spec.source.key.clone());
+    }
+}
+
+fn for_gateway(input: &Input<'_>, spec: &Field<'_>, key: &Key, gateways: &[Gateway], output: &mut Output) {
+    if input.specs("Gateway").iter().all(|gateway| gateway.source.key != *key) {
+        return for_missing_gateway(input, spec, key, output);
+    }
+
+    let mut is_converted = false;
+    for gateway in gateways {
+        for listener in &gateway.listeners {
+            let own: Vec<_> = listener.hosts.iter().filter(|host| host.gateway == *key).collect();
+            if !own.is_empty() {
+                is_converted = true;
+                for_listener(input, spec, gateway, listener, &own, output);
+            }
+        }
+    }
+    if !is_converted {
+        spec.get("gateways").report(&format!("the Gateway {key} was left out"));
     }
 }
 
@@ -114,7 +150,7 @@ fn for_service(input: &Input<'_>, spec: &Field<'_>, service: &Service, output: &
             resource: if is_http { HTTP_ROUTE } else { TCP_ROUTE },
             key: Key::new(service.namespace(), &format!("{}-{}", service.name(), port.number)),
             gateway: None,
-            port: port.number,
+            port: Some(port.number),
             is_understood: is_understood(spec),
             parent: json!({"group": "", "kind": "Service", "name": service.name(), "port": port.number}),
             hostnames: vec![String::new()],
@@ -123,35 +159,111 @@ fn for_service(input: &Input<'_>, spec: &Field<'_>, service: &Service, output: &
     }
 }
 
-fn for_listener(input: &Input<'_>, spec: &Field<'_>, gateway: &Gateway, listener: &Listener, output: &mut Output) {
-    let Some((list, resource)) = listener.routes else { return };
-    let is_visible = exported_to(spec).is_none_or(|names| names.contains(&gateway.pods[0].account.namespace.as_str()));
-    let is_admitted = listener.namespace.as_ref().is_none_or(|namespace| namespace == spec.namespace());
-
-    let mut hostnames = Vec::new();
-    for host in spec.get("hosts").texts() {
-        let is_short = host != "*" && !host.contains('.');
-        let host = if is_short { format!("{host}.{}.svc.cluster.local", spec.namespace()) } else { hostname(host) };
-        if intersection(&host, &listener.hostname).is_some() {
-            hostnames.push(if host.is_empty() { listener.hostname.clone() } else { host });
-        }
-    }
-    if !is_visible || !is_admitted || hostnames.is_empty() {
+/// Without the ports of the Service, a route can only cover all its HTTP ports.
+fn for_missing_service(input: &Input<'_>, spec: &Field<'_>, host: &Field<'_>, key: &Key, output: &mut Output) {
+    let mut items =
+        spec.view("http").as_array().into_iter().flatten().flat_map(|rule| rule["route"].as_array()).flatten();
+    let needs_service = |destination: &Value| destination["port"].is_null() || !destination["subset"].is_null();
+    if !spec.peek("http").is_set() || items.any(|item| needs_service(&item["destination"])) {
+        input.require_host(host);
         return;
     }
 
-    let name = format!("{:.100}-{}-{}", spec.source.key.name, gateway.key.name, listener.name);
+    host.note("the Service is not in the input, so the route covers its HTTP/1.1 ports");
+    let route = Route {
+        input,
+        resource: HTTP_ROUTE,
+        key: key.clone(),
+        gateway: None,
+        port: None,
+        is_understood: is_understood(spec),
+        parent: json!({"group": "", "kind": "Service", "name": key.name}),
+        hostnames: vec![String::new()],
+    };
+    route.convert(&spec.get("http"), output);
+}
+
+/// A shared Gateway often belongs to another team. The route has no effect until a Gateway of that name allows it.
+fn for_missing_gateway(input: &Input<'_>, spec: &Field<'_>, key: &Key, output: &mut Output) {
+    spec.get("gateways").narrow(&format!(
+        "the Gateway {key} is not in the input, so the route attaches to all listeners of a Gateway with that name, \
+         without its redirects and policies: convert both together, or adapt parentRefs"
+    ));
+    let route = Route {
+        input,
+        resource: HTTP_ROUTE,
+        key: Key::new(spec.namespace(), &format!("{:.100}-{}", spec.source.key.name, label(&key.name))),
+        gateway: Some(key),
+        port: None,
+        is_understood: is_understood(spec),
+        parent: json!({"name": key.name, "namespace": key.namespace}),
+        hostnames: hostnames(spec),
+    };
+    if !route.hostnames.is_empty() {
+        route.convert(&spec.get("http"), output);
+    }
+}
+
+/// `hosts` are those that the listener has from one of Istio's Gateways.
+fn for_listener(
+    input: &Input<'_>,
+    spec: &Field<'_>,
+    gateway: &Gateway,
+    listener: &Listener,
+    hosts: &[&Host],
+    output: &mut Output,
+) {
+    if exported_to(spec).is_some_and(|names| !names.contains(&gateway.deployment.namespace())) {
+        return;
+    }
+
+    let mut common = Vec::<String>::new();
+    for host in hosts.iter().filter(|host| host.namespace.as_ref().is_none_or(|name| name == spec.namespace())) {
+        for own in hostnames(spec) {
+            let Some(name) = intersection(&own, &host.name) else { continue };
+            if !host.redirects && !is_redirected(input, listener, name) && !common.iter().any(|known| known == name) {
+                common.push(name.to_owned());
+            }
+        }
+    }
+    if common.is_empty() {
+        return;
+    }
+
+    let (list, resource) = listener.protocol.routes();
+    let name = format!("{:.100}-{}-{}", spec.source.key.name, gateway.key.name, listener.name());
     let route = Route {
         input,
         resource,
         key: Key::new(spec.namespace(), &name),
-        gateway: gateway.original.as_ref(),
-        port: listener.port,
+        gateway: Some(&hosts[0].gateway),
+        port: Some(hosts[0].port),
         is_understood: is_understood(spec),
         parent: gateway.parent_reference(listener),
-        hostnames,
+        hostnames: common,
     };
     route.convert(&spec.get(list), output);
+}
+
+/// The hosts of a VirtualService, as a gateway compares them.
+fn hostnames(spec: &Field<'_>) -> Vec<String> {
+    let mut names = Vec::new();
+    for host in spec.get("hosts").texts() {
+        let is_short = host != "*" && !host.contains('.');
+        names.push(if is_short { format!("{host}.{}.svc.cluster.local", spec.namespace()) } else { hostname(host) });
+    }
+    names
+}
+
+/// Whether any server of the listener redirects a host to HTTPS, because it or one of its VirtualServices names the host.
+fn is_redirected(input: &Input<'_>, listener: &Listener, name: &str) -> bool {
+    let names_host = |spec: &Field<'_>, server: &Host| {
+        spec.get("gateways").texts().iter().any(|gateway| gateway_key(gateway, spec.namespace()) == server.gateway)
+            && hostnames(spec).iter().any(|own| intersection(own, &server.name) == Some(name))
+    };
+    let mut redirecting = listener.hosts.iter().filter(|host| host.redirects);
+    redirecting
+        .any(|server| server.name == name || input.specs("VirtualService").iter().any(|spec| names_host(spec, server)))
 }
 
 impl Route<'_> {
@@ -179,7 +291,7 @@ impl Route<'_> {
                 Some(key) => names.iter().any(|name| gateway_key(name, rule.namespace()) == *key),
                 None => names.contains(&MESH),
             };
-            given.get("port").port().is_none_or(|port| port == self.port) && (names.is_empty() || is_named)
+            given.get("port").port().is_none_or(|port| Some(port) == self.port) && (names.is_empty() || is_named)
         });
         matches
     }
@@ -223,8 +335,10 @@ impl Route<'_> {
 
     /// Adds as many routes as the limits require. Their names sort in the order of the rules.
     fn print(&self, hostnames: &[String], rules: &[Value], output: &mut Output) {
-        for hostnames in hostnames.chunks(ITEMS_MAX) {
-            let hostnames = if hostnames.iter().any(String::is_empty) { &[] } else { hostnames };
+        // The empty name becomes a route without host names, which is less specific than all others.
+        let named: Vec<_> = hostnames.iter().filter(|name| !name.is_empty()).collect();
+        let has_all = named.len() < hostnames.len();
+        for hostnames in named.chunks(ITEMS_MAX).chain(has_all.then_some(&[][..])) {
             for (part, rules) in rules.chunks(ITEMS_MAX).enumerate() {
                 let mut key = self.key.clone();
                 if part > 0 {
