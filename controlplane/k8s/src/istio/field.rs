@@ -18,6 +18,8 @@ pub(super) struct Source {
     /// The paths of the values that were read with the right type.
     read: RefCell<BTreeSet<String>>,
     remarks: RefCell<Vec<Remark>>,
+    /// The findings that a remark about another object reports.
+    reasons: RefCell<Vec<(Severity, String)>>,
     why_needless: RefCell<Option<String>>,
 }
 
@@ -37,6 +39,7 @@ impl Source {
             document,
             read: RefCell::default(),
             remarks: RefCell::default(),
+            reasons: RefCell::default(),
             why_needless: RefCell::default(),
         };
         for name in ["apiVersion", "kind", "metadata", "status"] {
@@ -68,10 +71,20 @@ impl Source {
         self.why_needless.borrow().clone()
     }
 
+    /// Lets a finding count for the object's verdict, without a remark of its own.
+    pub(super) fn add_reason(&self, severity: Severity, reason: String) {
+        self.reasons.borrow_mut().push((severity, reason));
+    }
+
     pub(super) fn reasons(&self, severity: Severity) -> Vec<String> {
-        let remarks = self.remarks.borrow();
-        let of_severity = remarks.iter().filter(|remark| remark.severity == severity);
-        of_severity.map(|remark| format!("{}: {}", remark.field, remark.message)).collect()
+        let mut all = self.reasons.borrow().clone();
+        all.extend(
+            self.remarks
+                .borrow()
+                .iter()
+                .map(|remark| (remark.severity, format!("{}: {}", remark.field, remark.message))),
+        );
+        all.into_iter().filter(|(own, _)| *own == severity).map(|(_, reason)| reason).collect()
     }
 
     pub(super) fn take_remarks(&self) -> Vec<Remark> {

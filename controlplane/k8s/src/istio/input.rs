@@ -39,6 +39,8 @@ pub(super) struct Input<'a> {
     /// Istio's objects, the oldest first.
     pub(super) sources: Vec<Source>,
     pub(super) services: Vec<Service>,
+    /// The ServiceAccounts that no conversion has printed.
+    pub(super) service_accounts: BTreeMap<Key, Value>,
     pub(super) workloads: Vec<Workload>,
     /// The Gateways of the Gateway API, which need no conversion, but can have Istio's policies.
     pub(super) api_gateways: Vec<Object>,
@@ -61,6 +63,7 @@ impl<'a> Input<'a> {
             mesh,
             sources: Vec::new(),
             services: Vec::new(),
+            service_accounts: BTreeMap::new(),
             workloads: Vec::new(),
             api_gateways: Vec::new(),
             remarks: Vec::new(),
@@ -77,10 +80,6 @@ impl<'a> Input<'a> {
                     service.tcp_ports().for_each(|port| workload.add_target(port));
                 }
             }
-        }
-        if input.mesh.is_registry_only {
-            let message = "to block unknown hosts as REGISTRY_ONLY does, set outside: deny in the resource Mesh";
-            input.remark(Severity::NotConverted, "mesh configuration", "outboundTrafficPolicy", message);
         }
         input.remark_on_api_gateways();
         input.presume_labels();
@@ -115,6 +114,9 @@ impl<'a> Input<'a> {
             ("", "ServiceAccount") if object.namespace() != self.options.weft_namespace => {
                 if object.annotation(SERVICE_NAME).is_some_and(|name| name != object.name()) {
                     return Err(ConvertError::Renamed { object: title, key: SERVICE_NAME });
+                }
+                if object.label(CONVERTED_LABEL).is_none() {
+                    self.service_accounts.insert(object.key(), document.clone());
                 }
             }
             // The results of an earlier conversion are printed again.

@@ -1,13 +1,14 @@
 //! `weft k8s convert`: translates Istio's resources into weft's and the Gateway API's. Only `fetch` does IO.
 //!
 //! ```text
-//! objects ─> Input ─┬─> traffic: Gateways, routes, resolvers, egress ─┬─> Output
-//!                   └─> security: intentions, JWTs, mutual TLS ───────┘
+//! objects ─> Input ─> Gateways ─> policies ─> Accounts ─┬─> traffic: routes, resolvers, egress ─────┬─> Output
+//!                                                       └─> security: intentions, JWTs, mutual TLS ─┘
 //! ```
 //!
 //! Istio's objects are read through a `Field`, which reports whatever no step has read. Where a step cannot translate
 //! something, it refuses the calls that may be affected.
 
+mod accounts;
 mod fetch;
 mod field;
 mod injection;
@@ -25,6 +26,7 @@ use std::fmt;
 
 use serde_json::Value;
 
+pub use accounts::AccountPatch;
 pub use fetch::fetch;
 pub use verdict::{ObjectName, ObjectResult, Summary, Verdict};
 
@@ -63,6 +65,8 @@ pub struct Conversion {
     pub meshed_namespaces: Vec<String>,
     /// The workloads in these namespaces that have no proxy of Istio. Their pods need weft's annotation that opts out.
     pub opt_outs: Vec<ObjectName>,
+    /// The workloads that need new accounts, which are among the resources. Until then, their calls may be refused.
+    pub patches: Vec<AccountPatch>,
 }
 
 impl Conversion {
@@ -82,7 +86,7 @@ pub struct Remark {
     pub message: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// The field needs another step, or no resource.
     Note,
@@ -114,12 +118,16 @@ pub fn convert(objects: Vec<Value>, options: &Options) -> Result<Conversion, Con
     }
 
     let mut output = output::Output::default();
-    let gateways = traffic::convert(&input, &mut output);
-    security::convert(&input, &gateways, &mut output);
+    let gateways = traffic::convert_gateways(&input, &mut output);
+    let policies = security::read_all(&input, &gateways, &mut output);
+    let accounts = security::separate(&input, &gateways, &policies, &mut output);
+    traffic::convert(&input, &gateways, &accounts, &mut output);
+    security::convert(&input, &gateways, &policies, &accounts, &mut output);
 
     let mut remarks = input.remarks.clone();
     let results: Vec<_> = input.sources.iter().map(ObjectResult::of).collect();
     remarks.extend(input.sources.iter().flat_map(field::Source::take_remarks));
+    remarks.append(&mut output.remarks);
 
     let summary = Summary::of(&results);
     Ok(Conversion {
@@ -130,6 +138,7 @@ pub fn convert(objects: Vec<Value>, options: &Options) -> Result<Conversion, Con
         results,
         meshed_namespaces: input.meshed_namespaces().into_iter().map(str::to_owned).collect(),
         opt_outs: input.opt_outs().into_iter().cloned().collect(),
+        patches: accounts.patches(),
     })
 }
 

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
+use super::{Remark, Severity};
 use crate::config::kinds::{CUSTOM_KINDS, CustomKind, GROUP};
-use crate::kubernetes::resource::{GATEWAY_API, REFERENCE_GRANT};
+use crate::kubernetes::resource::{GATEWAY_API, REFERENCE_GRANT, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Object, Resource};
 use crate::names::{MATCHING_ANNOTATION, MATCHING_OF_ISTIO, digest};
 use crate::owners::Owners;
@@ -14,16 +15,20 @@ use crate::owners::Owners;
 /// The label of all printed resources, by which `kubectl` can prune or delete them.
 pub(super) const CONVERTED_LABEL: &str = "weft.internal/converted-from";
 
-/// The resources, by a text that sorts them in the order in which to apply them.
 #[derive(Default)]
-pub(super) struct Output(BTreeMap<String, Value>);
+pub(super) struct Output {
+    /// By a text that sorts them in the order in which to apply them.
+    resources: BTreeMap<String, Value>,
+    /// The remarks that concern several of Istio's objects.
+    pub(super) remarks: Vec<Remark>,
+}
 
 impl Output {
     /// Adds a resource, and returns its name. That gets a suffix if a different resource has taken it.
     pub(super) fn add(&mut self, resource: &Resource, key: &Key, mut spec: Value) -> String {
         remove_empty(&mut spec);
         let mut key = key.clone();
-        if self.0.get(&place(resource, &key)).is_some_and(|known| known["spec"] != spec) {
+        if self.resources.get(&place(resource, &key)).is_some_and(|known| known["spec"] != spec) {
             key.name = format!("{}-{}", key.name, digest(&spec.to_string(), 6));
         }
 
@@ -55,8 +60,25 @@ impl Output {
         self.add(&REFERENCE_GRANT, &Key::new(&target.namespace, &name), spec);
     }
 
+    /// Adds an account that replaces another one for some workloads.
+    pub(super) fn add_account(&mut self, key: &Key, original: Option<&Value>) {
+        let account = self.object(&SERVICE_ACCOUNT, key);
+        for field in ["automountServiceAccountToken", "imagePullSecrets"] {
+            account[field] = original.map_or(Value::Null, |original| original[field].clone());
+        }
+    }
+
+    pub(super) fn remark_on_account(&mut self, severity: Severity, account: &Key, message: String) {
+        let object = format!("{} {account}", SERVICE_ACCOUNT.kind);
+        self.remarks.push(Remark { severity, object, field: "policies".to_owned(), message });
+    }
+
     fn spec(&mut self, resource: &Resource, key: &Key) -> &mut Value {
-        let object = self.0.entry(place(resource, key)).or_insert_with(|| {
+        &mut self.object(resource, key)["spec"]
+    }
+
+    fn object(&mut self, resource: &Resource, key: &Key) -> &mut Value {
+        self.resources.entry(place(resource, key)).or_insert_with(|| {
             let mut object = resource.typed(Value::Null);
             object["metadata"] =
                 json!({"name": key.name, "namespace": key.namespace, "labels": {CONVERTED_LABEL: "istio"}});
@@ -64,12 +86,11 @@ impl Output {
                 object["metadata"]["annotations"][MATCHING_ANNOTATION] = MATCHING_OF_ISTIO.into();
             }
             object
-        });
-        &mut object["spec"]
+        })
     }
 
     pub(super) fn finish(self) -> Vec<Value> {
-        let mut resources: Vec<_> = self.0.into_values().collect();
+        let mut resources: Vec<_> = self.resources.into_values().collect();
         // A ServiceAccount has no spec.
         for fields in resources.iter_mut().filter_map(Value::as_object_mut) {
             fields.retain(|_, value| !value.is_null());

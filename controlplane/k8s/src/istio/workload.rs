@@ -135,3 +135,8 @@ pub(super) fn find_owners(workloads: &mut [Workload]) {
             fitting.max_by_key(|template| template.labels.len()).and_then(|template| template.owner.clone());
     }
 }
+
+/// The port of the pods to which a port of a Service leads.
+pub(super) fn target_port(port: &ServicePort) -> PortRef {
+    port.target_port.clone().unwrap_or(PortRef::Number(port.number))
+}

@@ -1,8 +1,9 @@
-//! The intentions and the mode of mutual TLS for one service account.
+//! The intentions of one service account.
 //!
 //! Istio decides for each pod and port, and weft for a whole account. So an account allows what all its ports allow.
 
-use std::collections::BTreeSet;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
@@ -13,34 +14,47 @@ use super::condition::{Caller, Calls, Condition, covers};
 use super::decisions::{Decisions, TooLong};
 use super::permissions::{NO_ADDRESSES, action, permissions};
 use super::policy::{Applied, Mode, Policy};
-use crate::istio::Options;
+use crate::istio::accounts::Accounts;
 use crate::istio::output::Output;
 use crate::istio::traffic::Gateway;
 use crate::istio::workload::{Protocol, Workload};
+use crate::istio::{Options, Severity};
 use crate::kubernetes::Key;
 
 pub(super) struct Account<'a> {
-    key: &'a Key,
-    ports: Vec<Port<'a>>,
+    pub(super) key: &'a Key,
+    pub(super) ports: Vec<Port<'a>>,
     /// Ports that stand for all those that the workloads do not declare. They are outside the mesh until a Service leads to them.
-    undeclared: Vec<Port<'a>>,
+    pub(super) undeclared: Vec<Port<'a>>,
     has_all_services: bool,
     /// The policies of any of the account's workloads.
     pub(super) policies: Applied<'a>,
     /// Whether weft tells the HTTP ports from the others, as Istio does. Protocols, too, belong to the account.
     has_same_ports: bool,
+    /// Whether the account gets the protocol `http`, which Istio detects and no Service declares.
+    assumes_http: bool,
+    /// Where the account differs from Istio, and why.
+    findings: RefCell<BTreeSet<(Severity, String)>>,
+}
+
+/// The callers that Istio's policies know by other names, or not at all.
+pub(super) struct Callers<'a> {
+    pub(super) gateways: &'a [Gateway],
+    pub(super) accounts: &'a Accounts<'a>,
+    /// The accounts whose Sidecars hide the destination.
+    pub(super) blocked: BTreeSet<&'a Key>,
 }
 
 /// A port of one workload.
-struct Port<'a> {
+pub(super) struct Port<'a> {
     /// `None` for a workload without ports.
-    number: Option<u16>,
+    pub(super) number: Option<u16>,
     protocol: Option<Protocol>,
-    policies: Applied<'a>,
+    pub(super) policies: Applied<'a>,
 }
 
 impl<'a> Port<'a> {
-    const fn is_http(&self) -> bool {
+    pub(super) const fn is_http(&self) -> bool {
         matches!(self.protocol, Some(Protocol::Http(_)))
     }
 
@@ -55,12 +69,12 @@ impl<'a> Port<'a> {
     }
 
     /// The plaintext calls that Istio allows: all, none, or (`None`) some.
-    fn allows_plaintext(&self) -> Option<bool> {
+    pub(super) fn allows_plaintext(&self) -> Option<bool> {
         if self.policies.mode(self.number) == Mode::Strict {
             return Some(false);
         }
         let allows = self.decide(Caller::Plaintext, self.is_http()).ok()?.constant()?;
-        if allows && self.verifies_tokens() { None } else { Some(allows) }
+        if allows && (self.verifies_tokens() || !self.policies.checks().is_empty()) { None } else { Some(allows) }
     }
 }
 
@@ -87,6 +101,11 @@ impl<'a> Account<'a> {
             undeclared.extend(undeclared_ports(workload, policies).into_iter().map(|number| port(Some(number), None)));
         }
 
+        let assumes_http = has_undeclared_http(&ports);
+        if assumes_http {
+            ports.iter_mut().for_each(|port| port.protocol = Some(Protocol::Http("http")));
+        }
+
         let applied = policies.iter().filter(|policy| workloads.iter().any(|workload| policy.selects(workload)));
         Self {
             key,
@@ -95,32 +114,84 @@ impl<'a> Account<'a> {
             has_all_services: options.has_all_services,
             policies: Applied(applied.collect()),
             has_same_ports,
+            assumes_http,
+            findings: RefCell::default(),
         }
     }
 
     /// Adds the intentions as the resource `key`. They decide about every caller, so the default policy does not matter.
-    pub(super) fn add_intentions(&self, key: &Key, gateways: &[Gateway], output: &mut Output) {
-        let added = self.sources(gateways).and_then(|sources| {
-            if sources.iter().any(|source| source.get("permissions").is_some()) {
-                self.add_protocol(output)?;
-            }
+    pub(super) fn add_intentions(&self, key: &Key, callers: &Callers<'_>, output: &mut Output) {
+        let added = self.checked_sources(callers, output).and_then(|sources| {
+            self.add_checks(callers.accounts, output)?;
             output.add_entry(Kind::ServiceIntentions, key, intentions(self.key, &sources))
         });
 
         if let Err(why) = added {
-            self.policies.report(&format!("all calls to {} are denied: {why}", self.key));
+            self.find(Severity::NotConverted, &format!("all calls are denied: {why}"));
             deny_all(key, self.key, output);
         }
     }
 
-    fn sources(&self, gateways: &[Gateway]) -> Result<Vec<Value>, String> {
+    /// What the account would refuse although Istio allows it, whoever its callers are.
+    pub(super) fn losses(&self) -> BTreeSet<String> {
+        let callers = Callers { gateways: &[], accounts: &Accounts(BTreeMap::new()), blocked: BTreeSet::new() };
+        let mut unused = Output::default();
+        let failure = self.checked_sources(&callers, &mut unused).err();
+        self.add_mutual_tls(&mut unused);
+
+        let findings = self.findings.take().into_iter().filter(|(severity, _)| *severity != Severity::Note);
+        findings.map(|(_, why)| why).chain(failure).collect()
+    }
+
+    pub(super) fn find(&self, severity: Severity, why: &str) {
+        self.findings.borrow_mut().insert((severity, why.to_owned()));
+    }
+
+    /// Reports all findings in one remark, which counts for the policies that can have caused them.
+    pub(super) fn publish(&self, output: &mut Output) {
+        let findings = self.findings.take();
+        let Some(&(severity, _)) = findings.last() else { return };
+        let reasons = findings.iter().rev().map(|(_, why)| why.as_str()).collect::<Vec<_>>().join("; ");
+
+        let mut causes = self.policies.0.clone();
+        if causes.iter().any(|policy| policy.has_conditions()) {
+            causes.retain(|policy| policy.has_conditions());
+        }
+        for policy in &causes {
+            policy.spec.source.add_reason(severity, format!("{}: {reasons}", self.key));
+        }
+
+        let names: BTreeSet<_> = causes.iter().map(|policy| policy.spec.source.key.to_string()).collect();
+        output.remark_on_account(severity, self.key, format!("{reasons} (from {})", Vec::from_iter(names).join(", ")));
+    }
+
+    /// The sources of the intentions. Adds the protocol that they and the checks need.
+    fn checked_sources(&self, callers: &Callers<'_>, output: &mut Output) -> Result<Vec<Value>, String> {
+        self.judge_checks()?;
+        let sources = self.sources(callers)?;
+
+        let has_http_checks = self.policies.checks().iter().any(|check| !check.authorizer.is_grpc);
+        let needs_http = has_http_checks || sources.iter().any(|source| source.get("permissions").is_some());
+        if self.assumes_http {
+            self.find(Severity::Narrower, "its ports accept only HTTP/1.1, because no appProtocol says otherwise");
+        }
+        if self.assumes_http || needs_http {
+            self.add_protocol(output)?;
+        }
+        Ok(sources)
+    }
+
+    fn sources(&self, known: &Callers<'_>) -> Result<Vec<Value>, String> {
         let providers = self.policies.providers();
         if self.ports.iter().any(|port| port.is_http() && port.policies.providers() != providers) {
             return Err("its workloads accept different tokens, so each needs an account of its own".to_owned());
         }
 
         let mut callers = BTreeSet::from([Key::new(WILDCARD, WILDCARD)]);
-        callers.extend(gateways.iter().map(|gateway| gateway.identity.clone()));
+        callers.extend(known.gateways.iter().map(|gateway| gateway.identity.clone()));
+        callers.extend(known.blocked.iter().copied().cloned());
+        let separated = known.accounts.0.iter().filter(|(key, members)| members.original() != *key);
+        callers.extend(separated.map(|(key, _)| key.clone()));
         for rule in self.policies.rules() {
             for leaf in rule.condition.leaves() {
                 if let Condition::Caller(key) = leaf {
@@ -132,11 +203,15 @@ impl<'a> Account<'a> {
         // `*` sorts first, so a caller follows the wildcards that cover it. It is listed only if it differs from them.
         let mut listed = Vec::<(&Key, &str, Value)>::new();
         for key in &callers {
-            let caller = match gateways.iter().find(|gateway| gateway.identity == *key) {
+            let caller = match known.gateways.iter().find(|gateway| gateway.identity == *key) {
                 Some(gateway) => self.identity(gateway),
-                None => Caller::Account(key),
+                None => Caller::Account(known.accounts.0.get(key).map_or(key, |members| members.original())),
             };
-            let (field, rule) = self.rule(caller).map_err(|TooLong| "its rules need too many permissions")?;
+            let (field, rule) = if known.blocked.contains(key) {
+                ("action", action(false).into())
+            } else {
+                self.rule(caller).map_err(|TooLong| "its rules need too many permissions")?
+            };
             if listed.iter().rfind(|(wider, ..)| covers(wider, key)).is_none_or(|(.., inherited)| *inherited != rule) {
                 listed.push((key, field, rule));
             }
@@ -154,7 +229,7 @@ impl<'a> Account<'a> {
 
         // Istio's own kind of Gateway selects pods in any namespace.
         if names_callers && gateway.deployment.guess.as_ref().is_some_and(|guess| !guess.has_account) {
-            self.policies.report(&format!(
+            self.find(Severity::NotConverted, &format!(
                 "the calls that depend on the identity of the Gateway {} are denied: add its Deployment to the input",
                 gateway.key
             ));
@@ -194,7 +269,7 @@ impl<'a> Account<'a> {
                 continue;
             }
 
-            self.remark_on_undeclared(port);
+            self.remark_on_undeclared();
             if !self.has_all_services {
                 allows_all = false;
                 requests = requests.and(&of_port)?;
@@ -208,21 +283,18 @@ impl<'a> Account<'a> {
         if requests.constant() == Some(false) {
             return Ok(("action", action(false).into()));
         }
-        let permissions = permissions(&requests, &self.policies.providers(), &|why| self.report(why));
+        let report =
+            |why: &str| self.find(if why == NO_ADDRESSES { Severity::NotConverted } else { Severity::Narrower }, why);
+        let permissions = permissions(&requests, &self.policies.providers(), &report);
         Ok(("permissions", permissions.into()))
     }
 
-    fn remark_on_undeclared(&self, port: &Port<'_>) {
-        if !self.has_all_services {
-            return self.report(
-                "a missing Service could open a port that Istio closes; pass --cluster or --assume-all-services",
-            );
-        }
-        for policy in port.policies.0.iter().filter(|policy| policy.restricts()) {
-            policy.spec.note(&format!(
-                "the undeclared ports of {} stay closed only until a Service or a container declares them",
-                self.key
-            ));
+    fn remark_on_undeclared(&self) {
+        if self.has_all_services {
+            self.find(Severity::Note, "undeclared ports stay closed only until a Service or a container declares them");
+        } else {
+            let why = "a missing Service could open a port that Istio closes: pass --cluster or --assume-all-services";
+            self.find(Severity::NotConverted, why);
         }
     }
 
@@ -236,26 +308,27 @@ impl<'a> Account<'a> {
                 continue;
             }
 
+            // A Service's port is lost if the caller cannot use it at all.
+            let is_closed = !port.is_http() || requests.constant() == Some(false);
+            let severity =
+                if is_closed && port.protocol.is_some() { Severity::NotConverted } else { Severity::Narrower };
             if is_tcp && wanted.constant().is_none() {
-                self.report(NO_ADDRESSES);
+                self.find(severity, NO_ADDRESSES);
             } else if is_tcp || port.is_http() {
-                self.report(&format!(
-                    "port {number} shares its intentions with the account's other ports and workloads"
-                ));
+                self.find(severity, &format!("port {number} refuses the calls that another port or workload refuses"));
             } else {
-                self.report(&format!("no Service declares the protocol of port {number}"));
+                self.find(
+                    severity,
+                    &format!("port {number} refuses more calls, because no Service declares its protocol"),
+                );
             }
         }
         Ok(())
     }
 
-    fn report(&self, why: &str) {
-        self.policies.report(&format!("{} denies more calls than in Istio: {why}", self.key));
-    }
-
     /// The controller takes protocols from Services, except for the `default` account.
     fn add_protocol(&self, output: &mut Output) -> Result<(), String> {
-        if self.key.name != DEFAULT {
+        if self.key.name != DEFAULT && !self.assumes_http {
             return Ok(());
         }
         match self.ports[0].protocol {
@@ -266,51 +339,26 @@ impl<'a> Account<'a> {
             _ => Err("its ports have different protocols, so the workloads need accounts of their own".to_owned()),
         }
     }
+}
 
-    /// Plaintext bypasses intentions, so a port accepts it only if Istio allows every plaintext call there.
-    pub(super) fn add_mutual_tls(&self, output: &mut Output) {
-        let mut closed = Vec::new();
-        for port in &self.ports {
-            let allows = port.allows_plaintext();
-            if allows != Some(true) {
-                closed.push(port.number);
-            }
-            if allows.is_none() {
-                for policy in port.policies.0.iter().filter(|policy| policy.restricts()) {
-                    policy
-                        .spec
-                        .note("callers without a proxy are refused, because weft cannot apply the policy to them");
-                }
-            }
-        }
-        // An open port is not enough: a rule about ports may close those that the pods do not declare.
-        let are_others_open = self.undeclared.iter().all(|port| port.allows_plaintext() == Some(true));
-        let has_exception =
-            self.policies.0.iter().any(|policy| policy.mutual_tls.is_some() && !policy.selector.is_empty());
-        if closed.is_empty() && are_others_open && !has_exception {
-            return;
-        }
-        output.shared(Kind::ServiceDefaults, self.key)["mutualTLSMode"] = "strict".into();
+/// Whether a policy with HTTP rules selects workloads whose only undeclared port must therefore be for HTTP.
+fn has_undeclared_http(ports: &[Port<'_>]) -> bool {
+    let needs_http = |policy: &&Policy<'_>| {
+        let mut rules = policy.allows.iter().flatten().chain(&policy.denies);
+        !policy.selector.is_empty()
+            && (rules.any(|rule| rule.needs_http) || !policy.providers.is_empty() || policy.check.is_some())
+    };
+    let has_services = ports.iter().any(|port| port.protocol.is_some());
+    let undeclared = if has_services { Some(Protocol::Undeclared) } else { None };
+    let numbers: BTreeSet<_> =
+        ports.iter().filter(|port| port.protocol == undeclared).map(|port| port.number).collect();
 
-        let mut sources = Vec::new();
-        for port in self.ports.iter().filter(|port| port.number.is_some() && port.allows_plaintext() == Some(true)) {
-            if closed.contains(&port.number) || closed.contains(&None) {
-                for policy in &self.policies.0 {
-                    policy.spec.report(&format!("all workloads of {} refuse plaintext, because some must", self.key));
-                }
-                continue;
-            }
-            for network in ["0.0.0.0/0", "::/0"] {
-                let source = json!({"network": network, "port": port.number});
-                if !sources.contains(&source) {
-                    sources.push(source);
-                }
-            }
-        }
-        if !sources.is_empty() {
-            output.shared(Kind::NetworkIntentions, self.key)["sources"] = sources.into();
-        }
-    }
+    let fits = |port: &Port<'_>| {
+        matches!(port.protocol, None | Some(Protocol::Undeclared | Protocol::Http("http")))
+            && port.number.is_some()
+            && port.policies.0.iter().any(needs_http)
+    };
+    numbers.len() == 1 && ports.iter().all(fits)
 }
 
 /// The ports that a workload does not declare: those that its policies name, and 0 for all others.
@@ -328,6 +376,6 @@ pub(super) fn deny_all(key: &Key, destination: &Key, output: &mut Output) {
     *output.shared(Kind::ServiceIntentions, key) = intentions(destination, &[everybody]);
 }
 
-fn intentions(destination: &Key, sources: &[Value]) -> Value {
+pub(super) fn intentions(destination: &Key, sources: &[Value]) -> Value {
     json!({"destination": {"name": destination.name, "namespace": destination.namespace}, "sources": sources})
 }

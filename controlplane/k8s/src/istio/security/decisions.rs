@@ -77,6 +77,10 @@ impl<'a> Pattern<'a> {
 }
 
 impl Test<'_> {
+    pub(super) const fn needs_token(&self) -> bool {
+        matches!(self, Self::Token | Self::Issuer(_) | Self::Claim(..))
+    }
+
     fn implies(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Methods(own), Self::Methods(others)) => own.iter().all(|method| others.contains(method)),

@@ -2,15 +2,19 @@
 
 use serde_json::{Value, json};
 
+use super::authorizer::Location;
 use super::condition::{Caller, Calls, Condition};
 use super::decisions::{Decision, Decisions, Peer, Test};
 use super::policy::{Applied, Policy};
 use crate::istio::input::Input;
 use crate::istio::output::Output;
 use crate::istio::traffic::{Gateway, suggests_gateway};
+use crate::kubernetes::resource::{GATEWAY, SERVICE};
 
 const TOO_FINE: &str =
     "it can only test addresses and require a JWT for all requests, so select the workloads behind it";
+/// The most rules in the `extAuthz` of one TrafficPolicy.
+const CHECK_RULES_MAX: usize = 8;
 /// The labels that name an application, which a gateway does not share with one.
 const NAME_LABELS: [&str; 2] = ["app", "app.kubernetes.io/name"];
 
@@ -24,12 +28,17 @@ pub(super) fn convert(input: &Input<'_>, gateway: &Gateway, policies: &[Policy<'
         return gateway.restrict("clients", json!({"sourceRanges": closed()}), output);
     }
 
+    add_checks(gateway, &Applied(policies.iter().filter(|policy| policy.applies_to(gateway)).collect()), output);
+
     let mut required = None;
     for pods in &gateway.deployment.pods {
         let mut applied = Applied::to(pods, policies);
         applied.0.extend(policies.iter().filter(|policy| policy.gateways.contains(&gateway.key)));
         let report = |why: &str| {
-            applied.report(&format!("the Gateway {} refuses more clients than in Istio: {why}", gateway.key));
+            let causes = Applied(
+                applied.0.iter().copied().filter(|policy| policy.has_conditions() && policy.check.is_none()).collect(),
+            );
+            causes.report(&format!("the Gateway {} refuses more clients than in Istio: {why}", gateway.key));
         };
 
         let (of_addresses, of_tokens) = split(&applied);
@@ -53,6 +62,46 @@ pub(super) fn convert(input: &Input<'_>, gateway: &Gateway, policies: &[Policy<'
     }
     if let Some(providers) = required {
         gateway.restrict("tokens", json!({"jwt": {"providers": providers}}), output);
+    }
+}
+
+/// Adds the TrafficPolicies for external authorization.
+fn add_checks(gateway: &Gateway, applied: &Applied<'_>, output: &mut Output) {
+    let checking = Applied(applied.0.iter().copied().filter(|policy| policy.check.is_some()).collect());
+    let checks = checking.checks();
+    let Some(authorizer) = checks.first().map(|check| &check.authorizer) else { return };
+
+    // A request that two policies match would be checked by only one of them.
+    let settings = if checks.iter().any(|check| check.authorizer != *authorizer) {
+        Err("a gateway can have only one extension provider".to_owned())
+    } else if authorizer.is_grpc && gateway.has_connections() {
+        Err("it cannot check the connections of its TCP and TLS listeners".to_owned())
+    } else {
+        authorizer.for_gateways()
+    };
+    let settings = match settings {
+        Ok(settings) => settings,
+        Err(why) => {
+            checking.report(&format!("the Gateway {} refuses all clients: {why}", gateway.key));
+            return gateway.restrict("unchecked", json!({"sourceRanges": closed()}), output);
+        }
+    };
+
+    if applied.providers().iter().flat_map(|provider| &provider.token_headers).any(|name| authorizer.may_set(name)) {
+        checking.report(&format!("the Gateway {} requires its JWT before the authorizer can add one", gateway.key));
+    }
+    if let Location::Service(service) = &authorizer.location {
+        output.grant(&GATEWAY, &gateway.key.namespace, &SERVICE, service);
+    }
+
+    let rules = checks.iter().map(|check| check.rules.clone()).collect::<Option<Vec<_>>>();
+    let Some(rules) = rules.map(|lists| lists.concat()) else {
+        return gateway.restrict("authorization", json!({"extAuthz": settings}), output);
+    };
+    for rules in rules.chunks(CHECK_RULES_MAX) {
+        let mut spec = json!({"extAuthz": settings});
+        spec["extAuthz"]["rules"] = json!(rules);
+        gateway.restrict("authorization", spec, output);
     }
 }
 

@@ -21,6 +21,8 @@ pub(super) struct Provider<'a> {
     pub(super) issuer: &'a str,
     /// The headers that the proxy sets from a token, in lower case.
     pub(super) headers: BTreeSet<String>,
+    /// The headers in which the proxy looks for a token.
+    pub(super) token_headers: Vec<&'a str>,
 }
 
 pub(super) fn provider<'a>(
@@ -67,9 +69,18 @@ pub(super) fn provider<'a>(
         return None;
     }
 
+    let mut token_headers: Vec<_> =
+        rule.get("fromHeaders").items().iter().filter_map(|item| item.get("name").text()).collect();
+    if rule.get("fromCookies").is_set() {
+        token_headers.push("cookie");
+    }
+    if token_headers.is_empty() {
+        token_headers.push("authorization");
+    }
+
     let name = label(&format!("{}-{}-{position}", rule.namespace(), rule.source.key.name));
     let added = output.add_entry(Kind::JwtProvider, &Key::new(&options.weft_namespace, &name), spec);
-    added.map(|name| Provider { name, issuer, headers }).map_err(|why| rule.report(&why)).ok()
+    added.map(|name| Provider { name, issuer, headers, token_headers }).map_err(|why| rule.report(&why)).ok()
 }
 
 fn locations(rule: &Field<'_>) -> Vec<Value> {

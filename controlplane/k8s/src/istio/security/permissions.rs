@@ -61,7 +61,7 @@ fn permission(decision: &Decision<'_>, providers: &[&Provider<'_>], report: &dyn
         }
     }
 
-    let needs_token = decision.tests.iter().any(|test| matches!(test, Test::Token | Test::Issuer(_) | Test::Claim(..)));
+    let needs_token = decision.tests.iter().any(Test::needs_token);
     if needs_token && providers.is_empty() {
         return None;
     }

@@ -1,5 +1,6 @@
 //! Reads Istio's three kinds of security policies, and finds the workloads to which each applies.
 
+use super::check::Check;
 use super::condition::{Calls, Condition};
 use super::decisions::{Decisions, TooLong};
 use super::jwt::{self, Provider};
@@ -13,7 +14,7 @@ use crate::istio::workload::Workload;
 use crate::kubernetes::{Key, Labels};
 
 /// A policy of any kind. The fields of the other kinds are empty.
-pub(super) struct Policy<'a> {
+pub(in crate::istio) struct Policy<'a> {
     pub(super) spec: Field<'a>,
     pub(super) is_in_root: bool,
     pub(super) selector: Labels,
@@ -25,6 +26,7 @@ pub(super) struct Policy<'a> {
     pub(super) allows: Option<Vec<Rule<'a>>>,
     pub(super) denies: Vec<Rule<'a>>,
     pub(super) providers: Vec<Provider<'a>>,
+    pub(super) check: Option<Check<'a>>,
     pub(super) mutual_tls: Option<MutualTls>,
 }
 
@@ -44,7 +46,11 @@ pub(super) enum Mode {
 /// The policies that apply to one workload.
 pub(super) struct Applied<'a>(pub(super) Vec<&'a Policy<'a>>);
 
-pub(super) fn read_all<'a>(input: &'a Input<'a>, gateways: &[Gateway], output: &mut Output) -> Vec<Policy<'a>> {
+pub(in crate::istio) fn read_all<'a>(
+    input: &'a Input<'a>,
+    gateways: &[Gateway],
+    output: &mut Output,
+) -> Vec<Policy<'a>> {
     let mut policies = Vec::new();
     for spec in in_effect(input, "AuthorizationPolicy") {
         policies.extend(authorization(input, gateways, &spec));
@@ -138,22 +144,36 @@ fn authorization<'a>(input: &'a Input<'a>, gateways: &[Gateway], spec: &Field<'a
         spec.source.skip_as_needless("Istio does not enforce it; to try a rule, use audit in ServiceIntentions");
         return None;
     }
-    spec.get("provider").refuse_if_set("set extAuthz in the ServiceDefaults of the workload");
 
     let list = spec.get("rules");
-    let rules: Vec<_> = list.items().iter().map(|rule| Rule::read(input, rule)).collect();
+    let is_custom = action.text() == Some("CUSTOM");
+    if is_custom {
+        spec.get("provider").get("name").text();
+    }
+    if list.items().is_empty() && (is_custom || action.text() == Some("DENY")) && (list.was_read() || !list.is_set()) {
+        spec.get("selector").get("matchLabels").labels();
+        if spec.source.root().is_understood_except(&[&spec.get("targetRef"), &spec.get("targetRefs")]) {
+            spec.source.skip_as_needless("it has no rules, so it matches no call");
+            return None;
+        }
+    }
+
+    let rules = || list.items().iter().map(|rule| Rule::read(input, rule)).collect::<Vec<_>>();
     let mut policy = Policy::without_rules(input, gateways, spec, &list);
     if list.is_set() && !list.was_read() {
         policy.denies.push(Rule::UNKNOWN);
     }
 
     match action.text().unwrap_or("ALLOW") {
-        "ALLOW" => policy.allows = Some(rules),
-        "DENY" => policy.denies.extend(rules),
-        "CUSTOM" => {
-            action.report("the calls that need external authorization are denied");
-            policy.denies.extend(rules);
-        }
+        "ALLOW" => policy.allows = Some(rules()),
+        "DENY" => policy.denies.extend(rules()),
+        "CUSTOM" => match Check::read(input, gateways, &policy) {
+            Ok(check) => policy.check = Some(check),
+            Err(why) => {
+                spec.get("provider").report(&format!("the calls that need external authorization are denied: {why}"));
+                policy.denies.extend(rules());
+            }
+        },
         _ => {
             action.report("expected ALLOW, DENY, CUSTOM or AUDIT; all calls to the selected workloads are denied");
             policy.denies.push(Rule::UNKNOWN);
@@ -204,6 +224,7 @@ impl<'a> Policy<'a> {
             allows: None,
             denies: Vec::new(),
             providers: Vec::new(),
+            check: None,
             mutual_tls: None,
         };
 
@@ -252,6 +273,15 @@ impl<'a> Policy<'a> {
         self.reaches(&workload.account.namespace) && workload.has_labels(&self.selector)
     }
 
+    pub(super) fn applies_to(&self, gateway: &Gateway) -> bool {
+        self.gateways.contains(&gateway.key) || gateway.deployment.pods.iter().any(|pods| self.selects(pods))
+    }
+
+    /// Whether the policy does more than allow or deny all calls, which always converts.
+    pub(super) fn has_conditions(&self) -> bool {
+        !self.leaves().is_empty() || !self.providers.is_empty() || self.check.is_some()
+    }
+
     /// The conditions without parts in all rules.
     pub(super) fn leaves(&self) -> Vec<&Condition<'a>> {
         self.allows.iter().flatten().chain(&self.denies).flat_map(|rule| rule.condition.leaves()).collect()
@@ -271,7 +301,7 @@ impl<'a> Policy<'a> {
 
     /// Whether the policy can refuse a caller that uses mutual TLS.
     pub(super) fn restricts(&self) -> bool {
-        self.allows.is_some() || !self.denies.is_empty() || !self.providers.is_empty()
+        self.allows.is_some() || !self.denies.is_empty() || !self.providers.is_empty() || self.check.is_some()
     }
 
     /// A Namespace is never printed, because `kubectl delete -f` would delete it with everything in it.
@@ -311,6 +341,10 @@ impl<'a> Applied<'a> {
 
     pub(super) fn providers(&self) -> Vec<&'a Provider<'a>> {
         self.0.iter().flat_map(|&policy| &policy.providers).collect()
+    }
+
+    pub(super) fn checks(&self) -> Vec<&'a Check<'a>> {
+        self.0.iter().filter_map(|&policy| policy.check.as_ref()).collect()
     }
 
     /// The mode of a port: that of the workload, or else of its namespace, or else of the mesh.

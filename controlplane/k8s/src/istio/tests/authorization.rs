@@ -11,8 +11,8 @@ use weft_model::intention::{Action, DefaultPolicy};
 use weft_state::StateView;
 
 use super::reference::{self, Call};
-use super::{around_routes, in_shop, options, pick, planned, printed, seeded, shop};
-use crate::istio::{Conversion, Options, convert};
+use super::{around_routes, guard, in_shop, options, pick, planned, printed, seeded, shop};
+use crate::istio::{Conversion, Options, Severity, convert};
 use crate::testing::{items, text};
 
 /// A field with its negation, and its values.
@@ -27,7 +27,13 @@ const ADDRESS_SOURCES: [Choices; 2] =
 const SOURCES: [Choices; 8] = [
     (
         ["principals", "notPrincipals"],
-        &["*", "cluster.local/ns/shop/sa/web", "cluster.local/ns/bank/*", "*/ns/default/sa/job"],
+        &[
+            "*",
+            "cluster.local/ns/shop/sa/web",
+            "cluster.local/ns/shop/sa/api",
+            "cluster.local/ns/bank/*",
+            "*/ns/default/sa/job",
+        ],
     ),
     (["namespaces", "notNamespaces"], &["shop", "bank", "default", "*"]),
     (["serviceAccounts", "notServiceAccounts"], &["shop/web", "bank/web"]),
@@ -106,6 +112,9 @@ impl Generator {
             let action = pick(&mut self.random, &["ALLOW", "DENY"]);
             specs.push(("AuthorizationPolicy", json!({"action": action, "rules": self.some(0, Self::rule)})));
         }
+        if !self.is_plain && self.random.random_bool(0.4) {
+            specs.push(("AuthorizationPolicy", self.custom()));
+        }
         for issuer in ["one", "two"] {
             if self.random.random_bool(0.4) {
                 specs.push((
@@ -134,6 +143,17 @@ impl Generator {
             ));
         }
         policies
+    }
+
+    fn custom(&mut self) -> Value {
+        let rules = self.some(1, |own| {
+            let mut rule = own.rule();
+            if own.random.random_bool(0.7) {
+                rule["from"].take();
+            }
+            rule
+        });
+        json!({"action": "CUSTOM", "provider": {"name": "guard"}, "rules": rules})
     }
 
     fn request(&mut self) -> Request {
@@ -178,21 +198,32 @@ fn shop_with_port(name: &str) -> Vec<Value> {
     objects
 }
 
-/// The decision of a sidecar of `shop/api` in an open namespace.
-fn weft_allows(view: &StateView<'_>, conversion: &Conversion, call: Call<'_>) -> bool {
-    let service = "shop/api".into();
+/// The account of a pod of `shop` after the patches, or else its original one.
+fn patched<'a>(conversion: &'a Conversion, pod: &str, original: &'a str) -> &'a str {
+    conversion.patches.iter().find(|patch| patch.workload.name == pod).map_or(original, |patch| &patch.account)
+}
+
+/// The decision of a sidecar of this account of `shop`, in an open namespace.
+fn weft_allows(view: &StateView<'_>, conversion: &Conversion, called: &str, call: Call<'_>) -> bool {
+    let name = format!("shop/{called}");
+    let service = name.as_str().into();
+    let defaults = view.service_defaults(&name).unwrap_or_default();
     let Some((namespace, account)) = call.from else {
         let networks = conversion
             .resources
             .iter()
-            .filter(|resource| resource["kind"] == "NetworkIntentions" && resource["metadata"]["name"] == "api");
+            .filter(|resource| resource["kind"] == "NetworkIntentions" && resource["metadata"]["name"] == called);
         let mut sources = networks.flat_map(|resource| items(&resource["spec"]["sources"]));
-        return view.service_defaults("shop/api").unwrap_or_default().mutual_tls_mode != MutualTlsMode::Strict
-            || sources.any(|source| source["port"] == call.port);
+        return defaults.mutual_tls_mode != MutualTlsMode::Strict || sources.any(|source| source["port"] == call.port);
     };
 
     let guard = Guard::of(view, DefaultPolicy::Allow, (&service, Basis::Registrations), &|_| true);
     let protocol = guard.ports.strictest(if call.port == 9090 { "second" } else { "" });
+    let is_refused_by_authorizer = !defaults.envoy_extensions.is_empty() && !(call.is_approved && protocol.is_http());
+    if is_refused_by_authorizer || (protocol.is_http() && call.request.is_none()) {
+        return false;
+    }
+
     let mut request = if protocol.is_http() { call.request.cloned() } else { None };
     let providers = jwt_providers(guard.intentions(""));
     if let Some(request) = &mut request
@@ -218,21 +249,37 @@ fn sidecars_never_allow_more_than_istio_and_allow_less_only_with_a_remark() {
     for round in 0..120 {
         generator.is_plain = round % 2 == 0;
         let second = generator.choose(&["http-admin", "tcp", "detected"]);
-        let cluster = shop_with_port(second);
+        let mut cluster = shop_with_port(second);
         let policies = generator.policies();
 
         // In some rounds, the cluster has a port that the converter does not see.
         let has_all_services = round % 3 != 0;
         let known = if has_all_services { cluster.clone() } else { shop() };
         let conversion =
-            convert([known, policies.clone()].concat(), &Options { has_all_services, ..options() }).unwrap();
+            convert([known, guard(), policies.clone()].concat(), &Options { has_all_services, ..options() }).unwrap();
+        let is_patched = generator.random.random_bool(0.7);
+        for pod in cluster.iter_mut().filter(|object| is_patched && object["kind"] == "Pod") {
+            let account =
+                patched(&conversion, text(&pod["metadata"]["name"]), text(&pod["spec"]["serviceAccountName"]))
+                    .to_owned();
+            pod["spec"]["serviceAccountName"] = account.into();
+        }
         let state = planned(cluster, &conversion).state;
+        let is_complete = conversion.remarks.iter().all(|remark| {
+            let is_mended = is_patched && remark.message.contains("The output has new accounts");
+            remark.severity == Severity::Note
+                || is_mended
+                || remark
+                    .message
+                    .starts_with("callers without a proxy are refused, because weft cannot apply the rules to them (")
+        });
 
         for _ in 0..20 {
             let request = generator.request();
             let token = generator.token();
             let random = &mut generator.random;
-            let labels = json!({"app": "api", "version": pick(random, &["v1", "v2"])});
+            let version = pick(random, &["v1", "v2"]);
+            let labels = json!({"app": "api", "version": version});
             let port = pick(random, &[8080, 9090]);
             let is_http = port == 8080 || second == "http-admin" || (second == "detected" && random.random_bool(0.5));
             let call = Call {
@@ -243,11 +290,21 @@ fn sidecars_never_allow_more_than_istio_and_allow_less_only_with_a_remark() {
                 port,
                 request: is_http.then_some(&request),
                 token: &token,
+                is_approved: random.random_bool(0.5),
             };
 
+            let mut called = "api";
+            let mut in_mesh = call;
+            if is_patched {
+                called = patched(&conversion, &format!("api-{version}"), called);
+                if let Some(("shop", account)) = call.from {
+                    in_mesh.from = Some(("shop", patched(&conversion, &format!("{account}-v1"), account)));
+                }
+            }
+
             let in_istio = reference::allows(&policies, call);
-            let in_weft = weft_allows(&StateView::new(&state), &conversion, call);
-            let is_exact = conversion.converted == conversion.read
+            let in_weft = weft_allows(&StateView::new(&state), &conversion, called, in_mesh);
+            let is_exact = is_complete
                 && call.from.is_some()
                 && (has_all_services || port == 8080)
                 && !request.path.contains([';', '%']);
@@ -288,7 +345,12 @@ fn gateways_never_admit_more_clients_than_istio() {
             let spec = json!({"selector": {"matchLabels": labels}, "action": generator.choose(&["ALLOW", "DENY"]), "rules": rules});
             objects.push(policy("AuthorizationPolicy", "istio-system", number, &spec));
         }
-        let conversion = in_shop(&objects);
+        if generator.random.random_bool(0.4) {
+            let mut spec = generator.custom();
+            spec["selector"]["matchLabels"] = labels.clone();
+            objects.push(policy("AuthorizationPolicy", "istio-system", 9, &spec));
+        }
+        let conversion = in_shop(&[guard(), objects.clone()].concat());
 
         for address in ADDRESSES.map(|address| address.parse::<std::net::IpAddr>().unwrap()) {
             let mut lists = conversion
@@ -297,7 +359,10 @@ fn gateways_never_admit_more_clients_than_istio() {
                 .filter_map(|resource| resource["spec"]["sourceRanges"].as_object())
                 .flatten();
             let token = generator.token();
+            let request = generator.request();
+            let is_approved = generator.random.random_bool(0.5);
             let in_weft = gateway_accepts(&conversion, &token)
+                && (is_approved || !is_checked(&conversion, &request))
                 && lists.all(|(name, networks)| {
                     let is_listed = items(networks)
                         .iter()
@@ -305,7 +370,6 @@ fn gateways_never_admit_more_clients_than_istio() {
                     is_listed == name.starts_with("allow")
                 });
 
-            let request = generator.request();
             let call = Call {
                 from: None,
                 address,
@@ -314,6 +378,7 @@ fn gateways_never_admit_more_clients_than_istio() {
                 port: 8080,
                 request: Some(&request),
                 token: &token,
+                is_approved,
             };
             let in_istio = reference::allows(&objects, call);
             assert!(
@@ -336,4 +401,24 @@ fn gateway_accepts(conversion: &Conversion, token: &Value) -> bool {
     };
     let required = &printed(conversion, "TrafficPolicy", "edge-tokens")["jwt"];
     required.is_null() || items(&required["providers"]).iter().any(fits)
+}
+
+/// Whether any TrafficPolicy sends the request to its authorization service.
+fn is_checked(conversion: &Conversion, request: &Request) -> bool {
+    let host = request.authority.to_lowercase();
+    let matches = |rule: &Value| {
+        let fields = [
+            ("hosts", "notHosts", &host),
+            ("paths", "notPaths", &request.path),
+            ("methods", "notMethods", &request.method),
+        ];
+        let has_fields = fields.iter().all(|(listed, excluded, value)| {
+            let is_in = |list: &str| items(&rule[list]).iter().any(|pattern| reference::fits(text(pattern), value));
+            (rule[listed].is_null() || is_in(listed)) && !is_in(excluded)
+        });
+        has_fields && request.headers.iter().all(|(name, _)| !items(&rule["withoutHeaders"]).contains(&json!(name)))
+    };
+    let mut checks =
+        conversion.resources.iter().map(|resource| &resource["spec"]["extAuthz"]).filter(|check| !check.is_null());
+    checks.any(|check| check["rules"].is_null() || items(&check["rules"]).iter().any(matches))
 }

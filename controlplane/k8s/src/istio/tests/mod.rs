@@ -1,6 +1,8 @@
 //! Conversions of the files in `testdata/istio`, and what the controller makes of their results.
 
+mod accounts;
 mod authorization;
+mod authorizers;
 mod destination_rules;
 mod entrances;
 mod gateways;
@@ -94,6 +96,20 @@ fn deployment(key: &str, pod: &str) -> Value {
 fn mesh_config(fields: &str) -> Value {
     let metadata = json!({"namespace": "istio-system", "name": "istio"});
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"mesh": format!("{{{fields}}}")}})
+}
+
+/// The extension provider `guard` with its meshed pods and their Service.
+fn guard() -> Vec<Value> {
+    guard_with("headersToUpstreamOnAllow: [x-user, 'x-auth-*']")
+}
+
+fn guard_with(fields: &str) -> Vec<Value> {
+    let settings = format!("service: guard.auth.svc.cluster.local, port: '80', {fields}");
+    vec![
+        mesh_config(&format!("extensionProviders: [{{name: guard, envoyExtAuthzHttp: {{{settings}}}}}]")),
+        pod("auth", "guard", "guard", &json!({"app": "guard"})),
+        service("auth", "guard", &json!({"app": "guard"})),
+    ]
 }
 
 fn verdict(conversion: &Conversion, kind: &str, name: &str) -> Verdict {
@@ -200,11 +216,10 @@ fn a_denial_reaches_pods_without_ports_and_pods_that_join_by_a_label() {
             }),
         ]);
 
-        let of_kind = |kind: &str| conversion.resources.iter().find(|resource| resource["kind"] == kind);
-        let intentions = &of_kind("ServiceIntentions").unwrap()["spec"];
+        let intentions = printed(&conversion, "ServiceIntentions", "api");
         assert_eq!(intentions["destination"], json!({"name": "api", "namespace": namespace}));
         assert_eq!(intentions["sources"], json!([{"name": "*", "namespace": "*", "action": "deny"}]));
-        assert_eq!(of_kind("NetworkIntentions"), None);
+        assert!(printed(&conversion, "NetworkIntentions", "").is_null());
     }
 }
 

@@ -20,6 +20,8 @@ pub(super) struct Call<'a> {
     pub(super) request: Option<&'a Request>,
     /// The claims of a correctly signed token, or null.
     pub(super) token: &'a Value,
+    /// What the authorization service answers if it is asked.
+    pub(super) is_approved: bool,
 }
 
 pub(super) fn allows(objects: &[Value], mut call: Call<'_>) -> bool {
@@ -37,13 +39,16 @@ pub(super) fn allows(objects: &[Value], mut call: Call<'_>) -> bool {
         return false;
     }
 
-    let policies = applying(objects, "AuthorizationPolicy", call);
+    let (checking, policies): (Vec<_>, Vec<_>) = applying(objects, "AuthorizationPolicy", call)
+        .into_iter()
+        .partition(|policy| policy["spec"]["action"] == "CUSTOM");
     let (denying, allowing): (Vec<_>, Vec<_>) =
         policies.into_iter().partition(|policy| policy["spec"]["action"] == "DENY");
     let any = |policies: &[&Value], denies| {
         policies.iter().flat_map(|policy| items(&policy["spec"]["rules"])).any(|rule| matches(rule, call, denies))
     };
-    !any(&denying, true) && (allowing.is_empty() || any(&allowing, false))
+    let is_checked = call.request.is_some() && any(&checking, true);
+    (call.is_approved || !is_checked) && !any(&denying, true) && (allowing.is_empty() || any(&allowing, false))
 }
 
 fn applying<'a>(objects: &'a [Value], kind: &str, call: Call<'_>) -> Vec<&'a Value> {
@@ -105,11 +110,7 @@ fn matches(rule: &Value, call: Call<'_>, denies: bool) -> bool {
 
 /// `None` if the key needs HTTP, and the call has none.
 fn test(key: &str, wanted: &str, call: Call<'_>) -> Option<bool> {
-    let fits = |found: &str| match (wanted.strip_prefix('*'), wanted.strip_suffix('*')) {
-        (Some(end), _) => found.ends_with(end),
-        (_, Some(start)) => found.starts_with(start),
-        _ => found == wanted,
-    };
+    let fits = |found: &str| fits(wanted, found);
     let token = call.request.map(|_| call.token);
     Some(match key {
         "principals" => {
@@ -138,4 +139,12 @@ fn test(key: &str, wanted: &str, call: Call<'_>) -> Option<bool> {
         "request.auth.claims[scope]" => text(&token?["scope"]).split_whitespace().any(fits),
         _ => panic!("the reference does not know {key}"),
     })
+}
+
+pub(super) fn fits(wanted: &str, found: &str) -> bool {
+    match (wanted.strip_prefix('*'), wanted.strip_suffix('*')) {
+        (Some(end), _) => found.ends_with(end),
+        (_, Some(start)) => found.starts_with(start),
+        _ => found == wanted,
+    }
 }

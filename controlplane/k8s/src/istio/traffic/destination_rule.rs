@@ -8,6 +8,7 @@ use weft_model::config_entry::Kind;
 use super::traffic_policy::Settings;
 use super::{Gateway, exported_to};
 use crate::gateway_api::hostnames::intersection;
+use crate::istio::accounts::Accounts;
 use crate::istio::field::Field;
 use crate::istio::input::{Input, service_key};
 use crate::istio::output::Output;
@@ -34,15 +35,15 @@ struct Rule<'a> {
 /// What the callers and ports that share one setting in weft have in Istio, each with the rule that says so.
 type Wishes<'a> = Vec<(&'a Value, Option<&'a Rule<'a>>)>;
 
-pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Output) {
+pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], accounts: &Accounts<'_>, output: &mut Output) {
     let rules: Vec<_> = input.specs("DestinationRule").into_iter().map(Rule::read).collect();
-    let mut callers = input.accounts();
+    let mut callers = accounts.patched();
     callers.extend(gateways.iter().map(|gateway| (&gateway.key, Vec::from_iter(&gateway.deployment.pods))));
 
     let mut used = BTreeSet::new();
     let mut overrides = BTreeMap::<&Key, Vec<Value>>::new();
-    for (account, workloads) in input.accounts() {
-        let services = services_with_rules(input, &workloads, &rules);
+    for (account, workloads) in accounts.patched() {
+        let services = services_with_rules(input, account, &workloads, &rules);
         let mut resolvers = Wishes::new();
         for (caller, pods) in &callers {
             let mut upstreams = Wishes::new();
@@ -123,6 +124,7 @@ fn missing_pods(input: &Input<'_>, rule: &Rule<'_>, all: &[Rule<'_>]) -> Option<
 /// The Services of an account's workloads for which any rule has settings, each with all its rules.
 fn services_with_rules<'a>(
     input: &'a Input<'_>,
+    key: &Key,
     workloads: &[&Workload],
     rules: &'a [Rule<'a>],
 ) -> Vec<(&'a Service, Vec<&'a Rule<'a>>)> {
@@ -130,12 +132,12 @@ fn services_with_rules<'a>(
     for service in input.services.iter().filter(|service| workloads.iter().any(|workload| workload.is_behind(service)))
     {
         let own: Vec<_> = rules.iter().filter(|rule| rule.covers(service)).collect();
-        let other = workloads.iter().find(|workload| !workload.is_behind(service) && !workload.ports.is_empty());
+        let is_shared = workloads.iter().any(|workload| !workload.is_behind(service) && !workload.ports.is_empty());
         let lacks_protocol = service.tcp_ports().any(|port| Protocol::of(port) == Protocol::Undeclared);
 
         for rule in own.iter().filter(|rule| rule.has_settings() && rule.service.is_some()) {
-            if let Some(Workload { account, .. }) = other {
-                rule.spec.note(&format!("the traffic policy also applies to the other pods of the account {account}"));
+            if is_shared {
+                rule.spec.note(&format!("the traffic policy also applies to the other pods of the account {key}"));
             }
             if lacks_protocol {
                 rule.spec.note(&format!("settings for HTTP need an appProtocol on the ports of {}", service.key()));

@@ -3,7 +3,8 @@
 use super::gateway_pods::Deployment;
 use crate::gateway_api::exposure::restricts_load_balancer;
 use crate::istio::input::Input;
-use crate::kubernetes::api::{PortRef, Service, ServicePort, ServiceType};
+use crate::istio::workload::target_port;
+use crate::kubernetes::api::{PortRef, Service, ServiceType};
 use crate::kubernetes::{Key, Labels};
 
 const SERVICE_TYPE: &str = "networking.istio.io/service-type";
@@ -49,10 +50,11 @@ impl Exposure {
 
         // Istio takes the number for the port of the first Service that has it, or else for a port of the pods.
         let ports = || services.iter().flat_map(|service| service.tcp_ports().map(move |port| (*service, port)));
-        let wanted =
-            ports().find(|(_, port)| port.number == number).map_or(PortRef::Number(number), |(_, port)| target(port));
+        let wanted = ports()
+            .find(|(_, port)| port.number == number)
+            .map_or(PortRef::Number(number), |(_, port)| target_port(port));
 
-        match ports().filter(|(_, port)| target(port) == wanted).min_by_key(|(service, _)| Reach::of(service)) {
+        match ports().filter(|(_, port)| target_port(port) == wanted).min_by_key(|(service, _)| Reach::of(service)) {
             Some((service, port)) => (Self { service: Some(service.key()), reach: Reach::of(service) }, port.number),
             None => {
                 (Self { service: None, reach: Reach::Doubtful("no Service of Istio's gateway has the port") }, number)
@@ -121,8 +123,4 @@ impl Reach {
 fn is_copied(key: &str, value: &str) -> bool {
     let is_for_load_balancer = key.contains("load-balancer") || key.contains("loadbalancer");
     (is_for_load_balancer || restricts_load_balancer(key, value)) && !NOT_COPIED.iter().any(|part| key.contains(part))
-}
-
-fn target(port: &ServicePort) -> PortRef {
-    port.target_port.clone().unwrap_or(PortRef::Number(port.number))
 }

@@ -185,6 +185,11 @@ impl Gateway {
         self.listeners.is_empty()
     }
 
+    /// Whether the Gateway has TCP or TLS listeners.
+    pub(in crate::istio) fn has_connections(&self) -> bool {
+        self.listeners.iter().any(|listener| listener.protocol.routes().1 != HTTP_ROUTE)
+    }
+
     pub(super) fn parent_reference(&self, listener: &Listener) -> Value {
         json!({"name": self.key.name, "namespace": self.key.namespace, "sectionName": listener.name()})
     }

@@ -14,21 +14,22 @@ mod tls_options;
 mod traffic_policy;
 mod virtual_service;
 
-pub(super) use gateway::Gateway;
+pub(super) use gateway::{Gateway, convert as convert_gateways};
 pub(super) use gateway_pods::suggests_gateway;
+pub(super) use service_entry::is_loopback_entry;
+pub(super) use sidecar::{EgressLimit, blocked_callers};
 
+use super::accounts::Accounts;
 use super::field::Field;
 use super::input::Input;
 use super::output::Output;
 
-/// Returns the gateways, to which Istio's policies may apply.
-pub(super) fn convert(input: &Input<'_>, output: &mut Output) -> Vec<Gateway> {
-    let gateways = gateway::convert(input, output);
-    destination_rule::convert(input, &gateways, output);
-    virtual_service::convert(input, &gateways, output);
-    service_entry::convert(input, &egress::read(input), output);
-    sidecar::convert(input);
-    gateways
+/// Converts all kinds but the Gateways, on which the accounts depend.
+pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], accounts: &Accounts<'_>, output: &mut Output) {
+    destination_rule::convert(input, gateways, accounts, output);
+    virtual_service::convert(input, gateways, output);
+    service_entry::convert(input, &egress::read(input), accounts, output);
+    sidecar::convert(input, accounts, output);
 }
 
 /// The namespaces in which an object is visible; `None` for all.

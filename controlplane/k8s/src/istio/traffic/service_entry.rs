@@ -8,10 +8,11 @@ use weft_model::config_entry::Kind;
 use super::destination_rule::adds_no_tls;
 use super::egress::{self, Detour};
 use super::exported_to;
-use super::sidecar::is_registry_only;
+use super::sidecar::{callers_that_hide, is_registry_only};
 use crate::gateway_api::hostnames::intersection;
+use crate::istio::accounts::Accounts;
 use crate::istio::field::Field;
-use crate::istio::input::Input;
+use crate::istio::input::{Input, text};
 use crate::istio::output::{Output, label};
 use crate::kubernetes::Key;
 
@@ -22,13 +23,20 @@ struct Destination<'a> {
     port: u16,
     /// The namespaces that may connect, where `*` stands for all.
     namespaces: Vec<&'a str>,
+    /// The namespaces and hosts by which Sidecars list the destination.
+    names: Vec<(&'a str, &'a str)>,
 }
 
-pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], output: &mut Output) {
+pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], accounts: &Accounts<'_>, output: &mut Output) {
     detours.iter().for_each(|detour| check_entries(input, detour));
 
     let mut destinations = Vec::<Destination<'_>>::new();
     for spec in input.specs("ServiceEntry") {
+        if spec.get("hosts").texts().iter().any(|host| is_loopback_entry(&spec, host) && is_provider(input, host)) {
+            spec.source.skip_as_needless("sidecars call an authorization service in their pod by its address");
+            continue;
+        }
+
         let read = read(input, &spec);
         let has_detour = read.iter().any(|new| detours.iter().any(|detour| detour.host == new.address));
         if allows_any_host(input) && !has_detour && spec.source.root().is_converted() {
@@ -38,7 +46,10 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], output: &mut Ou
 
         for new in read {
             match destinations.iter_mut().find(|known| known.address == new.address && known.port == new.port) {
-                Some(known) => known.namespaces.extend(new.namespaces),
+                Some(known) => {
+                    known.namespaces.extend(new.namespaces);
+                    known.names.extend(new.names);
+                }
                 None => destinations.push(new),
             }
         }
@@ -48,7 +59,10 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], output: &mut Ou
     for destination in destinations {
         let detour =
             detours.iter().find(|detour| detour.host == destination.address && detour.port == destination.port);
-        match (print(&destination, detour, &input.options.weft_namespace, output), detour) {
+        let blocked = callers_that_hide(input, accounts, &|limit| {
+            !destination.names.iter().any(|(namespace, host)| limit.includes(namespace, host, destination.port))
+        });
+        match (print(&destination, detour, &blocked, &input.options.weft_namespace, output), detour) {
             (Ok(name), Some(detour)) => {
                 linked.entry(&detour.gateway).or_default().insert(name);
             }
@@ -59,6 +73,21 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], output: &mut Ou
     for (gateway, names) in linked {
         egress::print(input, gateway, &names, output);
     }
+}
+
+/// Whether a ServiceEntry resolves a host to the caller's own pod.
+pub(in crate::istio) fn is_loopback_entry(spec: &Field<'_>, host: &str) -> bool {
+    let has_host = spec.view("hosts").as_array().is_some_and(|hosts| hosts.iter().any(|own| own == host));
+    has_host && *spec.view("endpoints") == json!([{"address": "127.0.0.1"}])
+}
+
+fn is_provider(input: &Input<'_>, host: &str) -> bool {
+    let mut settings = input
+        .mesh
+        .extension_providers
+        .iter()
+        .flat_map(|provider| [&provider["envoyExtAuthzGrpc"], &provider["envoyExtAuthzHttp"]]);
+    settings.any(|settings| text(&settings["service"]).rsplit('/').next() == Some(host))
 }
 
 /// Whether the input shows that no sidecar is limited to the hosts that Istio knows.
@@ -134,8 +163,19 @@ fn read<'a>(input: &Input<'_>, spec: &Field<'a>) -> Vec<Destination<'a>> {
 
     let mut destinations = Vec::new();
     for address in addresses {
+        let mut hosts = spec.get("hosts").texts();
+        if hosts.contains(&address) {
+            hosts = vec![address];
+        }
+        let names: Vec<_> = hosts.into_iter().map(|host| (spec.namespace(), host)).collect();
         for &port in &ports {
-            destinations.push(Destination { spec: spec.clone(), address, port, namespaces: namespaces.clone() });
+            destinations.push(Destination {
+                spec: spec.clone(),
+                address,
+                port,
+                namespaces: namespaces.clone(),
+                names: names.clone(),
+            });
         }
     }
     destinations
@@ -184,6 +224,7 @@ fn only_tunes(spec: &Field<'_>, host: &str) -> bool {
 fn print(
     destination: &Destination<'_>,
     detour: Option<&Detour<'_>>,
+    blocked: &BTreeSet<&Key>,
     weft_namespace: &str,
     output: &mut Output,
 ) -> Result<String, String> {
@@ -199,6 +240,11 @@ fn print(
         if !sources.contains(&source) {
             sources.push(source);
         }
+    }
+    for caller in
+        blocked.iter().filter(|caller| namespaces.iter().any(|name| *name == "*" || *name == caller.namespace))
+    {
+        sources.push(json!({"name": caller.name, "namespace": caller.namespace, "action": "deny"}));
     }
     output.add_entry(Kind::ServiceIntentions, &key, json!({"destination": {"name": key.name}, "sources": sources}))
 }
