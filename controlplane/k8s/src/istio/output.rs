@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 
+use super::input::text;
 use super::{Remark, Severity};
 use crate::config::kinds::{CUSTOM_KINDS, CustomKind, GROUP};
 use crate::kubernetes::resource::{GATEWAY_API, REFERENCE_GRANT, SERVICE_ACCOUNT};
@@ -58,6 +59,15 @@ impl Output {
             "to": [{"group": to.group, "kind": to.kind, "name": target.name}],
         });
         self.add(&REFERENCE_GRANT, &Key::new(&target.namespace, &name), spec);
+    }
+
+    /// Removes the routes of a kind that attach to a Gateway, and returns their names and specs.
+    pub(super) fn take_routes(&mut self, kind: &Resource, gateway: &Key) -> Vec<(Key, Value)> {
+        let key_of = |metadata: &Value| Key::new(text(&metadata["namespace"]), text(&metadata["name"]));
+        let is_attached =
+            |route: &Value| route["kind"] == kind.kind && key_of(&route["spec"]["parentRefs"][0]) == *gateway;
+        let routes = self.resources.extract_if(.., |_, resource| is_attached(resource));
+        routes.map(|(_, mut route)| (key_of(&route["metadata"]), route["spec"].take())).collect()
     }
 
     /// Adds an account that replaces another one for some workloads.

@@ -50,6 +50,8 @@ pub(super) struct Port<'a> {
     /// `None` for a workload without ports.
     pub(super) number: Option<u16>,
     protocol: Option<Protocol>,
+    /// Whether a Service declares HTTP, so that Istio refuses other protocols.
+    is_declared_http: bool,
     pub(super) policies: Applied<'a>,
 }
 
@@ -73,7 +75,7 @@ impl<'a> Port<'a> {
         if self.policies.mode(self.number) == Mode::Strict {
             return Some(false);
         }
-        let allows = self.decide(Caller::Plaintext, self.is_http()).ok()?.constant()?;
+        let allows = self.decide(Caller::Plaintext, self.is_declared_http).ok()?.constant()?;
         if allows && (self.verifies_tokens() || !self.policies.checks().is_empty()) { None } else { Some(allows) }
     }
 }
@@ -92,7 +94,12 @@ impl<'a> Account<'a> {
         let mut undeclared = Vec::new();
         let mut has_same_ports = called.iter().all(|workload| workload.ports == called[0].ports);
         for workload in workloads {
-            let port = |number, protocol| Port { number, protocol, policies: Applied::to(workload, policies) };
+            let port = |number, protocol| Port {
+                number,
+                protocol,
+                is_declared_http: matches!(protocol, Some(Protocol::Http(_))),
+                policies: Applied::to(workload, policies),
+            };
             ports.extend(workload.ports.iter().map(|own| port(Some(own.number), own.protocol)));
             if called.is_empty() || of_uncalled.iter().any(|policy| policy.selects(workload)) {
                 ports.push(port(None, None));

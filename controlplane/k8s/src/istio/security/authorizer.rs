@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::istio::input::Input;
+use crate::istio::traffic::is_loopback_entry;
 use crate::istio::workload::{Workload, target_port};
 use crate::kubernetes::api::Service;
 use crate::kubernetes::{Key, Labels};
@@ -195,7 +196,7 @@ impl Location {
         }
 
         let entries = input.specs("ServiceEntry");
-        let is_loopback = |entry| crate::istio::traffic::is_loopback_entry(entry, host);
+        let is_loopback = |entry| is_loopback_entry(entry, host);
         if entries.iter().any(is_loopback) {
             return Ok(Self::Loopback);
         }

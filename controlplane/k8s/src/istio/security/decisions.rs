@@ -110,6 +110,19 @@ impl<'a> Decisions<'a> {
         Ok(self == other || self.clone().and(&other.clone().negated())?.constant() == Some(false))
     }
 
+    /// The list for the calls that pass a test, or for those that fail it. `None` takes whichever denies.
+    pub(super) fn assuming(&self, test: &Test<'a>, holds: Option<bool>) -> Self {
+        let mut list = Self(Vec::new());
+        for decision in &self.0 {
+            if decision.tests.contains(test) && !holds.unwrap_or(!decision.result) {
+                continue;
+            }
+            let tests = decision.tests.iter().filter(|other| *other != test).cloned().collect();
+            list.append(Decision { tests, result: decision.result });
+        }
+        list
+    }
+
     pub(super) fn negated(mut self) -> Self {
         for decision in &mut self.0 {
             decision.result = !decision.result;
@@ -142,17 +155,20 @@ impl<'a> Decisions<'a> {
         Ok(list)
     }
 
-    /// Appends a decision unless no call reaches it, and removes those before it that it makes redundant.
     fn push(&mut self, new: Decision<'a>) -> Result<(), TooLong> {
+        self.append(new);
+        if self.0.len() > LENGTH_MAX { Err(TooLong) } else { Ok(()) }
+    }
+
+    /// Appends a decision unless no call reaches it, and removes those before it that it makes redundant.
+    fn append(&mut self, new: Decision<'a>) {
         if self.0.iter().any(|earlier| implies(&new.tests, &earlier.tests)) {
-            return Ok(());
+            return;
         }
         while self.0.last().is_some_and(|last| last.result == new.result && implies(&last.tests, &new.tests)) {
             self.0.pop();
         }
-
         self.0.push(new);
-        if self.0.len() > LENGTH_MAX { Err(TooLong) } else { Ok(()) }
     }
 }
 

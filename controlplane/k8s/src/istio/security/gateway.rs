@@ -1,18 +1,20 @@
-//! Converts the policies of a gateway into what a Gateway can enforce: lists of client addresses, and a JWT for all requests.
+//! Converts the policies of a gateway into what a Gateway can enforce: lists of client addresses, a JWT for all requests,
+//! external authorization, and rules in its routes.
 
 use serde_json::{Value, json};
 
 use super::authorizer::Location;
 use super::condition::{Caller, Calls, Condition};
 use super::decisions::{Decision, Decisions, Peer, Test};
+use super::gateway_routes;
 use super::policy::{Applied, Policy};
 use crate::istio::input::Input;
 use crate::istio::output::Output;
 use crate::istio::traffic::{Gateway, suggests_gateway};
 use crate::kubernetes::resource::{GATEWAY, SERVICE};
 
-const TOO_FINE: &str =
-    "it can only test addresses and require a JWT for all requests, so select the workloads behind it";
+const TOO_FINE: &str = "with a JWT, or with routes that are not converted, it can only test addresses and require the JWT for all \
+     requests, so select the workloads behind it";
 /// The most rules in the `extAuthz` of one TrafficPolicy.
 const CHECK_RULES_MAX: usize = 8;
 /// The labels that name an application, which a gateway does not share with one.
@@ -31,21 +33,38 @@ pub(super) fn convert(input: &Input<'_>, gateway: &Gateway, policies: &[Policy<'
     add_checks(gateway, &Applied(policies.iter().filter(|policy| policy.applies_to(gateway)).collect()), output);
 
     let mut required = None;
+    let mut seen = Vec::new();
     for pods in &gateway.deployment.pods {
         let mut applied = Applied::to(pods, policies);
         applied.0.extend(policies.iter().filter(|policy| policy.gateways.contains(&gateway.key)));
+        let names: Vec<_> =
+            applied.0.iter().map(|policy| (&policy.spec.source.kind, &policy.spec.source.key)).collect();
+        if seen.contains(&names) {
+            continue;
+        }
+        seen.push(names);
+
         let report = |why: &str| {
             let causes = Applied(
                 applied.0.iter().copied().filter(|policy| policy.has_conditions() && policy.check.is_none()).collect(),
             );
-            causes.report(&format!("the Gateway {} refuses more clients than in Istio: {why}", gateway.key));
+            causes.report(&format!("the Gateway {} serves fewer requests than in Istio: {why}", gateway.key));
         };
 
-        let (of_addresses, of_tokens) = split(&applied);
+        let has_tokens = !applied.providers().is_empty();
+        let (of_addresses, of_requests) = split(&applied, has_tokens || !gateway.is_of_gateway_api());
         let mut ranges = addresses(&of_addresses, &report);
-        if !of_tokens.0.is_empty() {
-            let providers = accepted_tokens(&of_tokens, &report);
-            if let Some(header) = forgeable_header(&of_tokens, &providers) {
+        if !of_requests.0.is_empty() && !has_tokens {
+            gateway_routes::restrict(gateway, &of_requests, &report, output);
+            for policy in of_requests.0.iter().filter(|policy| policy.has_conditions()) {
+                policy.spec.note(&format!(
+                    "the converted routes of {} enforce the rules; routes that you add do not",
+                    gateway.key
+                ));
+            }
+        } else if has_tokens {
+            let providers = accepted_tokens(&of_requests, &report);
+            if let Some(header) = forgeable_header(&of_requests, &providers) {
                 report(&format!(
                     "clients could forge the header {header}, so let all jwtRules output the same headers"
                 ));
@@ -143,14 +162,13 @@ fn is_doubtful(input: &Input<'_>, policy: &Policy<'_>, gateway: &Gateway, all: &
     !names_application || is_near_gateways
 }
 
-/// The policies for the address lists, and those for the JWT. A client must pass both, so all that allow stay together.
-fn split<'a>(applied: &Applied<'a>) -> (Applied<'a>, Applied<'a>) {
-    let has_tokens = !applied.providers().is_empty();
+/// The policies for the address lists, and the others. A client must pass both, so all that allow stay together.
+fn split<'a>(applied: &Applied<'a>, can_test_requests: bool) -> (Applied<'a>, Applied<'a>) {
     let allows_by_address = applied.0.iter().all(|policy| policy.allows.is_none() || tests_only_addresses(policy));
-    let (of_addresses, of_tokens) = applied.0.iter().copied().partition(|policy| {
-        !has_tokens || (tests_only_addresses(policy) && (policy.allows.is_none() || allows_by_address))
+    let (of_addresses, of_requests) = applied.0.iter().copied().partition(|policy| {
+        !can_test_requests || (tests_only_addresses(policy) && (policy.allows.is_none() || allows_by_address))
     });
-    (Applied(of_addresses), Applied(of_tokens))
+    (Applied(of_addresses), Applied(of_requests))
 }
 
 fn tests_only_addresses(policy: &Policy<'_>) -> bool {
@@ -227,12 +245,12 @@ fn forgeable_header(applied: &Applied<'_>, accepted: &[Value]) -> Option<String>
     used.find_map(|provider| all.iter().find_map(|other| other.headers.difference(&provider.headers).next().cloned()))
 }
 
-fn closed() -> Value {
+pub(super) fn closed() -> Value {
     json!({"denyDirect": ["0.0.0.0/0", "::/0"]})
 }
 
 /// `None` unless the decisions deny some addresses, and then allow all others or those of one kind of list.
-fn source_ranges(decisions: &Decisions<'_>) -> Option<Value> {
+pub(super) fn source_ranges(decisions: &Decisions<'_>) -> Option<Value> {
     let (last, listed) = decisions.0.split_last()?;
     let mut ranges = Value::Null;
     let mut allowed = None::<Peer>;

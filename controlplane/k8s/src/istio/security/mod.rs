@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! policy, rule ─> Condition ─ for a caller and a port ─> Decisions ─┬─> account: intentions, mutual TLS
-//!                                                                   └─> gateway: lists of addresses, a JWT
+//!                                                                   └─> gateway: address lists, a JWT, routes
 //! CUSTOM policy ─> Check ─> an extension of the account, or a TrafficPolicy of the gateway
 //! ```
 
@@ -12,10 +12,12 @@ mod check;
 mod condition;
 mod decisions;
 mod gateway;
+mod gateway_routes;
 mod jwt;
 mod permissions;
 mod plaintext;
 mod policy;
+mod route_match;
 mod rule;
 mod separation;
 mod sidecar_checks;

@@ -77,6 +77,19 @@ fn http_rules_declare_the_protocol_of_the_only_port() {
 }
 
 #[test]
+fn an_assumed_protocol_does_not_open_the_port_to_plaintext() {
+    let mut objects = shared()[..2].to_vec();
+    objects[1]["spec"]["ports"][0]["name"] = json!("web");
+    // The rule matches no HTTP request, but every connection with another protocol.
+    let spec = "selector: {matchLabels: {app: cart}}, action: DENY, rules: [{to: [{operation: {notMethods: ['*']}}]}]";
+    objects.push(istio("AuthorizationPolicy", "shop/only-http", spec));
+    let conversion = in_shop(&objects);
+
+    assert_eq!(printed(&conversion, "ServiceDefaults", "default")["mutualTLSMode"], "strict");
+    assert!(printed(&conversion, "NetworkIntentions", "default").is_null());
+}
+
+#[test]
 fn registry_only_denies_the_hosts_that_a_sidecar_does_not_list() {
     let spec = "workloadSelector: {labels: {app: cart}}, outboundTrafficPolicy: {mode: REGISTRY_ONLY}, \
                 egress: [{hosts: [./db.shop.svc.cluster.local, '*/pay.test']}]";

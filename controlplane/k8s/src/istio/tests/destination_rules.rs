@@ -72,6 +72,16 @@ fn what_differs_between_callers_in_istio_but_not_in_weft_is_reported() {
 }
 
 #[test]
+fn a_static_entry_is_converted_only_if_it_redirects_nothing() {
+    for (endpoint, action) in [("192.0.2.1", "allow"), ("192.0.2.2", "deny")] {
+        let spec = "hosts: [db.test], ports: [{number: 5432}], resolution: STATIC, addresses: [192.0.2.1/32]";
+        let conversion =
+            in_shop(&[istio("ServiceEntry", "shop/db", &format!("{spec}, endpoints: [{{address: {endpoint}}}]"))]);
+        assert_eq!(printed(&conversion, "ServiceIntentions", "egress")["sources"][0]["action"], action);
+    }
+}
+
+#[test]
 fn an_outside_host_is_denied_only_if_istio_may_encrypt_its_calls() {
     for (policy, action) in [
         ("loadBalancer: {simple: RANDOM}", "allow"),

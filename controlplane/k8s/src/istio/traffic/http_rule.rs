@@ -11,7 +11,8 @@ use crate::istio::output::{Output, check, remove_empty};
 use crate::kubernetes::Key;
 use crate::kubernetes::resource::TRAFFIC_POLICY;
 
-const METHODS: [&str; 9] = ["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
+pub(in crate::istio) const METHODS: [&str; 9] =
+    ["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
 /// The conditions that Istio uses if `retryOn` is missing.
 const DEFAULT_RETRY_ON: &str = "connect-failure,refused-stream,unavailable,cancelled";
 
@@ -169,15 +170,18 @@ fn path(given: &Field<'_>) -> Option<Value> {
         if ignores_case {
             return regex(&uri, &format!("{}{rest}", in_any_case(value)));
         }
-        // The Gateway API rejects such paths, except in a regular expression.
-        let is_plain = value.chars().all(|letter| letter.is_ascii_alphanumeric() || "-/._~:@+,=".contains(letter));
-        if !is_plain || !value.starts_with('/') || value.contains("//") || value.contains("./") || value.ends_with('.')
-        {
+        if !is_plain_path(value) {
             return regex(&uri, &format!("{}{rest}", literal(value)));
         }
         return Some(json!({"type": kind, "value": value}));
     }
     regex(&uri, uri.get("regex").text()?)
+}
+
+/// The Gateway API rejects other paths, except in a regular expression.
+pub(in crate::istio) fn is_plain_path(path: &str) -> bool {
+    let has_plain_letters = path.chars().all(|letter| letter.is_ascii_alphanumeric() || "-/._~:@+,=".contains(letter));
+    has_plain_letters && path.starts_with('/') && !path.contains("//") && !path.contains("./") && !path.ends_with('.')
 }
 
 fn in_any_case(text: &str) -> String {

@@ -13,8 +13,9 @@ use crate::kubernetes::{Key, Labels, Resource};
 /// The limit of the Gateway API.
 const LISTENERS_MAX: usize = 64;
 const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
-/// Where the pods of Istio's default gateway mount the Secret of that name.
-const MOUNTED_SECRET: (&str, &str) = ("/etc/istio/ingressgateway-certs/", "istio-ingressgateway-certs");
+/// The pods of Istio's default gateway mount this Secret in this folder.
+const MOUNTED_SECRET: &str = "istio-ingressgateway-certs";
+const MOUNTED_FOLDER: &str = "/etc/istio/ingressgateway-certs/";
 
 #[derive(Clone)]
 pub(super) struct Listener {
@@ -216,7 +217,6 @@ impl Host {
 /// The name of the Secret with a server's certificate. `credentialName` overrides the paths of files.
 fn credential<'a>(tls: &Field<'a>) -> Option<&'a str> {
     let files = [tls.get("serverCertificate").text(), tls.get("privateKey").text()];
-    let (folder, secret) = MOUNTED_SECRET;
-    let is_mounted = files.iter().all(|file| file.is_some_and(|path| path.starts_with(folder)));
-    tls.get("credentialName").text().or(is_mounted.then_some(secret))
+    let is_mounted = files.iter().all(|file| file.is_some_and(|path| path.starts_with(MOUNTED_FOLDER)));
+    tls.get("credentialName").text().or(is_mounted.then_some(MOUNTED_SECRET))
 }

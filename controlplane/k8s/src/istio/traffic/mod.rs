@@ -16,8 +16,10 @@ mod virtual_service;
 
 pub(super) use gateway::{Gateway, convert as convert_gateways};
 pub(super) use gateway_pods::suggests_gateway;
+pub(super) use http_rule::{METHODS, is_plain_path};
 pub(super) use service_entry::is_loopback_entry;
 pub(super) use sidecar::{EgressLimit, blocked_callers};
+pub(super) use virtual_service::ITEMS_MAX;
 
 use super::accounts::Accounts;
 use super::field::Field;

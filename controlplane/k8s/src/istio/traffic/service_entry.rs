@@ -132,6 +132,8 @@ fn read<'a>(input: &Input<'_>, spec: &Field<'a>) -> Vec<Destination<'a>> {
     }
     let networks = spec.get("addresses").texts();
     match spec.get("resolution").text().unwrap_or("NONE") {
+        "STATIC" if is_only_endpoint(spec, &networks) => addresses = networks,
+        "DNS" if networks.is_empty() && is_only_endpoint(spec, &addresses) => {}
         "NONE" | "DNS" | "DNS_ROUND_ROBIN" | "DYNAMIC_DNS" if networks.is_empty() => {}
         "NONE" => addresses = networks,
         _ => spec.get("resolution").report("weft cannot give an outside host other addresses than DNS does"),
@@ -179,6 +181,16 @@ fn read<'a>(input: &Input<'_>, spec: &Field<'a>) -> Vec<Destination<'a>> {
         }
     }
     destinations
+}
+
+/// Whether an entry's only endpoint is the address that callers dial, so that Istio redirects nothing.
+fn is_only_endpoint(spec: &Field<'_>, dialed: &[&str]) -> bool {
+    let [address] = dialed else { return false };
+    let is_same = *spec.view("endpoints") == json!([{"address": address.trim_end_matches("/32")}]);
+    if is_same {
+        spec.get("endpoints").skip();
+    }
+    is_same
 }
 
 /// Reports a host whose calls Istio may encrypt, or send through an egress gateway. A direct call would bypass that.

@@ -17,7 +17,7 @@ use crate::kubernetes::resource::{HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE};
 use crate::kubernetes::{Key, Resource};
 
 /// The most rules, and the most host names, that the Gateway API allows in one route.
-pub(super) const ITEMS_MAX: usize = 16;
+pub(in crate::istio) const ITEMS_MAX: usize = 16;
 /// The name that stands for all sidecars in a list of gateways.
 pub(super) const MESH: &str = "mesh";
 
