@@ -215,6 +215,14 @@ impl<'a> Input<'a> {
     }
 
     fn remark_on_opt_outs(&mut self) {
+        let derived = self.workloads_to_keep_out().into_iter().filter(|workload| workload.owner.is_none());
+        for account in derived.map(|workload| workload.account.clone()).collect::<BTreeSet<_>>() {
+            let message = format!(
+                "an operator's pods with this account have no proxy of Istio: let it annotate them with {INJECT}=false"
+            );
+            self.remark(Severity::Note, &format!("ServiceAccount {account}"), "metadata of the pods", &message);
+        }
+
         let patch = json!({"metadata": {"annotations": {INJECT: "false"}}});
         for owner in self.opt_outs().into_iter().cloned().collect::<Vec<_>>() {
             let step = patch_command(&owner, &patch).unwrap_or_else(|| format!("annotate them with {INJECT}=false"));
@@ -250,14 +258,16 @@ impl<'a> Input<'a> {
         names
     }
 
-    /// The owners of the pods that weft would give a proxy, although they have none in Istio.
     pub(super) fn opt_outs(&self) -> BTreeSet<&ObjectName> {
+        self.workloads_to_keep_out().into_iter().filter_map(|workload| workload.owner.as_ref()).collect()
+    }
+
+    /// The pods that weft would give a proxy, although they have none in Istio.
+    fn workloads_to_keep_out(&self) -> Vec<&Workload> {
         let meshed = self.meshed_namespaces();
         let outside =
             self.workloads.iter().filter(|workload| matches!(workload.proxy, Proxy::NoLabel | Proxy::OptedOut));
-        let mut owners: BTreeSet<_> = outside.filter_map(|workload| workload.owner.as_ref()).collect();
-        owners.retain(|owner| meshed.contains(owner.namespace.as_str()));
-        owners
+        outside.filter(|workload| meshed.contains(workload.account.namespace.as_str())).collect()
     }
 
     /// The workloads that will have a proxy of weft, by their accounts.

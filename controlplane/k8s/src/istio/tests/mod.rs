@@ -320,6 +320,27 @@ fn the_first_matching_rule_gets_a_request_and_prefixes_are_text() {
 }
 
 #[test]
+fn the_rules_of_a_delegate_get_the_requests_of_the_delegating_rule() {
+    let to = |host: &str| format!("route: [{{destination: {{host: {host}}}}}]");
+    let root = format!(
+        "hosts: [api], http: [{{match: [{{uri: {{prefix: /a}}}}], delegate: {{name: part}}}}, {{{}}}]",
+        to("api")
+    );
+    for (path, expected) in [("/a/b", Verdict::Exact), ("/b", Verdict::NotConverted)] {
+        let part = format!("http: [{{match: [{{uri: {{exact: {path}}}}}], {}}}, {{{}}}]", to("api"), to("web"));
+        let conversion =
+            in_shop(&[istio("VirtualService", "shop/api", &root), istio("VirtualService", "shop/part", &part)]);
+        assert_eq!(verdict(&conversion, "VirtualService", "part"), expected, "{:?}", conversion.remarks);
+        assert_eq!(verdict(&conversion, "VirtualService", "api"), Verdict::Exact, "{:?}", conversion.remarks);
+
+        let rules = &printed(&conversion, "HTTPRoute", "api")["rules"];
+        assert_eq!(rules[0]["backendRefs"].is_array(), expected == Verdict::Exact);
+        assert_eq!(rules[1]["matches"][0]["path"]["value"], "/a");
+        assert_eq!(rules[1]["backendRefs"][0]["name"], "web");
+    }
+}
+
+#[test]
 fn a_rule_that_turns_retries_off_is_told_about_connection_retries() {
     for (retries, is_noted) in [("retries: {attempts: 0},", true), ("retries: {attempts: 2},", false), ("", false)] {
         let spec = format!("hosts: [api], http: [{{{retries} route: [{{destination: {{host: api}}}}]}}]");

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
 use weft_names::patterns::literal;
 
+use super::delegate;
 use super::virtual_service::Route;
 use crate::gateway_api::backends::check_rule;
 use crate::istio::field::Field;
@@ -20,24 +21,59 @@ impl Route<'_> {
     /// One rule for each match. If anything of it is lost, the rule has no backends: its requests must not reach a later one.
     pub(super) fn http_rules(&self, list: &Field<'_>, output: &mut Output) -> Vec<Value> {
         let mut rules = Vec::new();
-        let mut is_complete = false;
         for (position, rule) in list.items().iter().enumerate() {
             for given in self.matches(rule) {
-                let condition = condition(&given);
-                let mut converted = json!({"matches": [condition]});
-                self.add_action(rule, &given, position, &mut converted, output);
-                if !self.is_converted(rule, &given) {
-                    rule.report("the requests that this rule may match get status 500");
-                    converted = json!({"matches": [condition]});
+                match self.delegated_rules(rule, &given, output) {
+                    Some(delegated) => rules.extend(delegated),
+                    None => rules.push(self.http_rule(rule, &given, condition(&given), position, output)),
                 }
-
-                if !is_complete {
-                    rules.push(converted);
-                }
-                is_complete |= condition == json!({"path": any_path()});
             }
         }
+
+        let for_all = json!([{"path": any_path()}]);
+        if let Some(last) = rules.iter().position(|rule| rule["matches"] == for_all) {
+            rules.truncate(last + 1);
+        }
         rules
+    }
+
+    fn http_rule(
+        &self,
+        rule: &Field<'_>,
+        given: &Field<'_>,
+        condition: Value,
+        position: usize,
+        output: &mut Output,
+    ) -> Value {
+        let failing = json!({"matches": [condition]});
+        let mut converted = failing.clone();
+        self.add_action(rule, given, position, &mut converted, output);
+        if self.is_converted(rule, given) {
+            return converted;
+        }
+        rule.report("the requests that this rule may match get status 500");
+        failing
+    }
+
+    /// The rules of a delegate, for one match of the rule that names it. `None` if there is no usable delegate.
+    fn delegated_rules(&self, root: &Field<'_>, of_root: &Field<'_>, output: &mut Output) -> Option<Vec<Value>> {
+        let outer = condition(of_root);
+        if !root.get("delegate").is_set() || !of_root.is_converted() || !self.is_understood {
+            return None;
+        }
+
+        let mut rules = Vec::new();
+        for (position, rule) in delegate::rules(self.input, root)?.iter().enumerate() {
+            for given in self.matches(rule) {
+                let Some(condition) = delegate::combined(&outer, &given) else {
+                    given.report("the match cannot be combined with that of the delegating rule, whose other requests get status 500");
+                    rules.push(json!({"matches": [outer]}));
+                    continue;
+                };
+                rules.push(self.http_rule(rule, &given, condition, position, output));
+            }
+        }
+        Some(rules)
     }
 
     fn add_action(
@@ -135,7 +171,7 @@ fn direct_response(given: &Field<'_>) {
 }
 
 /// The match of an HTTPRoute, without the conditions that cannot be converted.
-fn condition(given: &Field<'_>) -> Value {
+pub(super) fn condition(given: &Field<'_>) -> Value {
     given.get("name").text();
     for name in ["sourceLabels", "sourceNamespace"] {
         given.get(name).refuse_if_set("use callers in a ServiceRouter");
@@ -158,7 +194,7 @@ fn condition(given: &Field<'_>) -> Value {
     without_empty(condition)
 }
 
-fn any_path() -> Value {
+pub(super) fn any_path() -> Value {
     json!({"type": "PathPrefix", "value": "/"})
 }
 
@@ -271,10 +307,11 @@ fn redirect(given: &Field<'_>) -> Value {
 /// Istio replaces what the rule has matched: a prefix, or else the whole path.
 fn rewrite(given: &Field<'_>, matched: &Field<'_>, condition: &Value) -> Value {
     let uri = given.get("uri");
-    let is_prefix = matched.get("uri").get("prefix").is_set();
+    let is_regex = matched.get("uri").get("regex").is_set();
     let path = match (uri.text(), condition["path"]["type"].as_str()) {
         (Some(new), Some("PathPrefix")) => json!({"type": "ReplacePrefixMatch", "replacePrefixMatch": new}),
-        (Some(new), _) if !is_prefix => full_path(new),
+        (Some(new), Some("Exact")) => full_path(new),
+        (Some(new), _) if is_regex => full_path(new),
         _ => {
             uri.refuse_if_set("only a plain, case-sensitive prefix can be rewritten");
             Value::Null

@@ -1,6 +1,7 @@
 //! Converts the kinds of `networking.istio.io`.
 
 mod backends;
+mod delegate;
 mod destination_rule;
 mod egress;
 mod exposure;

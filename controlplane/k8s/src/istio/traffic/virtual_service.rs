@@ -38,16 +38,21 @@ pub(super) struct Route<'a> {
 
 pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Output) {
     let mut routed = BTreeMap::new();
-    for spec in input.specs("VirtualService").into_iter().filter(|spec| !egress::is_route(input, spec)) {
+    let mut specs = input.specs("VirtualService");
+    specs.retain(|spec| !egress::is_route(input, spec));
+    for spec in &specs {
         let names = spec.get("gateways").texts();
         if names.is_empty() || names.contains(&MESH) {
-            for_sidecars(input, &spec, &mut routed, output);
+            for_sidecars(input, spec, &mut routed, output);
         }
         for name in names.into_iter().filter(|name| *name != MESH) {
-            for_gateway(input, &spec, &gateway_key(name, spec.namespace()), gateways, output);
+            for_gateway(input, spec, &gateway_key(name, spec.namespace()), gateways, output);
         }
+    }
 
-        is_understood(&spec);
+    // Another VirtualService reads the rules of a delegate.
+    for spec in &specs {
+        is_understood(spec);
         for rule in ["http", "tcp", "tls"].into_iter().flat_map(|list| spec.get(list).items()) {
             if !rule.was_read() {
                 rule.refuse("the rule applies to no converted port or listener");
@@ -107,7 +112,7 @@ fn for_gateway(input: &Input<'_>, spec: &Field<'_>, key: &Key, gateways: &[Gatew
 }
 
 /// Reads the fields around the rules.
-fn is_understood(spec: &Field<'_>) -> bool {
+pub(super) fn is_understood(spec: &Field<'_>) -> bool {
     for name in ["hosts", "gateways", "exportTo"] {
         spec.get(name).texts();
     }
