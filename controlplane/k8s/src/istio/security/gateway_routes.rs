@@ -147,11 +147,13 @@ fn without_port(host: &str) -> &str {
 fn for_host<'a>(decisions: &Decisions<'a>, host: &str, report: &dyn Fn(&str)) -> Decisions<'a> {
     let mut rest = decisions.clone();
     for test in decisions.0.iter().flat_map(|decision| &decision.tests) {
-        let holds = match test {
-            Test::Host(pattern) => host_matches(*pattern, host),
+        let holds = if let Test::Host(pattern) = test {
+            host_matches(*pattern, host)
+        } else if test.needs_token() {
             // Without a RequestAuthentication, no request has a token.
-            _ if test.needs_token() => Some(false),
-            _ => continue,
+            Some(false)
+        } else {
+            continue;
         };
         if holds.is_none() && !is_second_spelling(test, decisions) {
             report(NOT_SPLIT);

@@ -51,9 +51,9 @@ impl Account<'_> {
             .iter()
             .flat_map(|provider| &provider.token_headers)
             .any(|name| authorizer.may_set(name));
-        let is_set_by_authorizer = |leaf: &Condition<'_>| match leaf {
-            Condition::Test(Test::Header(name, _)) => authorizer.may_set(name),
-            _ => sets_tokens && matches!(leaf, Condition::Test(test) if test.needs_token()),
+        let is_set_by_authorizer = |leaf: &Condition<'_>| {
+            let Condition::Test(test) = leaf else { return false };
+            matches!(test, Test::Header(name, _) if authorizer.may_set(name)) || (sets_tokens && test.needs_token())
         };
         if self.policies.0.iter().flat_map(|policy| policy.leaves()).any(is_set_by_authorizer) {
             return Err(format!(

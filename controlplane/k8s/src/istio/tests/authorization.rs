@@ -48,8 +48,8 @@ fn weft_allows(view: &StateView<'_>, conversion: &Conversion, called: &str, call
 
     let guard = Guard::of(view, DefaultPolicy::Allow, (&service, Basis::Registrations), &|_| true);
     let protocol = guard.ports.strictest(if call.port == 9090 { "second" } else { "" });
-    let is_refused_by_authorizer = !defaults.envoy_extensions.is_empty() && !(call.is_approved && protocol.is_http());
-    if is_refused_by_authorizer || (protocol.is_http() && call.request.is_none()) {
+    let passes_authorizer = defaults.envoy_extensions.is_empty() || (call.is_approved && protocol.is_http());
+    if !passes_authorizer || (protocol.is_http() && call.request.is_none()) {
         return false;
     }
 

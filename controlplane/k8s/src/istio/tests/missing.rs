@@ -2,9 +2,10 @@
 
 use serde_json::json;
 
-use super::{in_shop, istio, printed, verdict};
+use super::{in_shop, istio, planned, printed, service, shop, verdict};
 use crate::istio::Verdict;
-use crate::testing::items;
+use crate::names::NAMESPACE_KEY;
+use crate::testing::{items, pod};
 
 const CHART_GATEWAY: &str = "selector: {istio: ingress}, servers: [{port: {number: 80, protocol: HTTP}, hosts: ['*']}]";
 
@@ -44,6 +45,13 @@ fn the_settings_for_missing_pods_name_their_service() {
 
         assert_eq!(printed(&conversion, "ServiceResolver", "svc-db")["name"], "svc:db");
         assert_eq!(printed(&conversion, "ServiceDefaults", "web")["upstreamConfig"]["overrides"][0]["name"], "svc:db");
+
+        let mut db = pod("shop", "db", "store", &json!({"app": "db"}));
+        db["metadata"]["annotations"][NAMESPACE_KEY] = json!("shop");
+        let cluster = [shop(), vec![db, service("shop", "db", &json!({"app": "db"}))]];
+        for update in planned(cluster.concat(), &conversion).updates {
+            assert!(update.faults.is_empty(), "{:?}", update.faults);
+        }
     }
 }
 
