@@ -37,7 +37,7 @@ pub(crate) struct Caller {
     client_addresses: Option<ClientAddresses>,
     /// The remote IP address as text, for the headers of a gateway.
     source_text: OnceCell<String>,
-    tls: Option<TlsSession>,
+    pub(super) tls: Option<TlsSession>,
     known: RefCell<CachedDecision>,
 }
 

@@ -46,11 +46,9 @@ impl Forwarding<'_> {
             && !state.checks.is_empty()
         {
             let check = state.checks.remove(0);
-            let allowed = unless_gone(self.client, Box::pin(check.ask(&state.original_head, self.pools))).await??;
-            allowed.apply(&mut state.original_head);
+            let allowed = unless_gone(self.client, Box::pin(check.ask(&self.request.head, self.pools))).await??;
             allowed.apply(&mut self.request.head);
             state.authorized.extend(allowed.of_response);
-            self.request.record.update_request(&self.request.head);
         }
         Ok(())
     }
@@ -85,6 +83,8 @@ pub(crate) struct Check {
     called: Peer,
     /// The protocol of a request: `HTTP/1.1` or `HTTP/2`.
     protocol: &'static str,
+    /// The certificate of a gateway's client.
+    pub(super) certificate: Option<Arc<tls::ClientCertificate>>,
 }
 
 /// One side of the caller's connection.
@@ -148,7 +148,7 @@ impl Check {
 
         let proxy_id = listener.secured.as_ref().map_or("", |(_, identity)| &identity.own.id);
         let called = peer(addresses.map(|(_, local)| local), proxy_id);
-        Self { service: Arc::clone(service), target: target.cloned(), caller, called, protocol }
+        Self { service: Arc::clone(service), target: target.cloned(), caller, called, protocol, certificate: None }
     }
 
     /// Asks a gRPC service about a TCP connection.
@@ -163,22 +163,33 @@ impl Check {
         let request = if self.service.is_grpc {
             self.grpc_request(Some(self.attributes(head)))
         } else if let Some(check) = &self.service.of_route {
-            (route_check::request(check, head, self.caller_address()), Vec::new())
+            (route_check::request(check, head, self.caller_address(), self.certificate.as_deref()), Vec::new())
         } else {
             (self.http_request(head), Vec::new())
         };
         let response = self.send(request, pools).await;
 
-        let decision = response.and_then(|(done, body)| match &self.service.of_route {
-            Some(check) => route_check::decision(check, head, &done, &body),
-            None if self.service.is_grpc => grpc_decision(&done, &body),
-            None => self.http_decision(&done, &body),
-        });
-        match decision {
+        match response.and_then(|(done, body)| self.decision(head, &done, &body)) {
             Some(decision) => decision.map_err(|reply| Failure::Unauthorized(Box::new(reply))),
             None if self.service.fails_open => Ok(Allowed::default()),
             None => Err(Failure::AuthorizerFailed(self.service.error_status)),
         }
+    }
+
+    /// Interprets the response to the check of a request with this head. Returns `None` if the service has failed.
+    fn decision(&self, head: &[u8], done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
+        if self.service.is_grpc {
+            return grpc_decision(done, body);
+        }
+        // If a check has the content type of gRPC, a proxy on its way reports an error with status 200.
+        if done.status >= 500 || done.grpc_status().is_some() {
+            return None;
+        }
+
+        Some(match &self.service.of_route {
+            Some(check) => route_check::decision(check, head, done, body),
+            None => self.http_decision(done, body),
+        })
     }
 
     fn caller_address(&self) -> &str {
@@ -268,20 +279,16 @@ impl Check {
     }
 
     /// Interprets the response of an HTTP authorization service. Status 200 allows the request, and another status
-    /// below 500 denies it with the service's response as the reply. Returns `None` if the service has failed.
-    fn http_decision(&self, done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>> {
+    /// denies it with the service's response as the reply.
+    fn http_decision(&self, done: &Done, body: &[u8]) -> Result<Allowed, LocalReply> {
         let service = &self.service;
-        if done.status >= 500 {
-            return None;
-        }
-
         if done.status == 200 {
-            return Some(Ok(Allowed {
+            return Ok(Allowed {
                 set: selected_headers(&done.head, &service.replacing),
                 appended: selected_headers(&done.head, &service.appended),
                 of_response: selected_headers(&done.head, &service.of_approval),
                 ..Allowed::default()
-            }));
+            });
         }
 
         let mut headers = Vec::new();
@@ -292,7 +299,7 @@ impl Check {
                 line(&mut headers, name, value);
             }
         }
-        Some(Err(LocalReply { headers, ..LocalReply::new(done.status, &String::from_utf8_lossy(body)) }))
+        Err(LocalReply { headers, ..LocalReply::new(done.status, &String::from_utf8_lossy(body)) })
     }
 }
 

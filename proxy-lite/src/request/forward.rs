@@ -171,7 +171,6 @@ impl Forwarding<'_> {
         if self.state.is_some() {
             self.authorize().await?;
             self.limit().await?;
-            // Waits for an injected delay, and sets up the mirrored requests.
             self.prepare().await?;
         }
 

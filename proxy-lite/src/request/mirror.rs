@@ -26,7 +26,7 @@ impl MirroredRequest {
     /// operators.
     pub(super) fn new(
         mirror: &Mirror,
-        target: &Arc<Target>,
+        target: Arc<Target>,
         head: &[u8],
         body: (Body, Framing),
         timeouts: Timeouts,
@@ -36,7 +36,7 @@ impl MirroredRequest {
         let mut head = head.to_vec();
         set(&mut head, "host", mirror.host(&host).as_bytes());
         change(&mut head, Message::Request, mirror.changes.iter().map(Arc::as_ref), entry);
-        Self(LocalRequest { target: Arc::clone(target), head, body, timeouts: timeouts.of_copy() })
+        Self(LocalRequest { target, head, body, timeouts: timeouts.of_copy() })
     }
 
     /// Sends the copy with this body, which is in the form in which the client has sent it. If a slow mirror has caused

@@ -12,7 +12,6 @@ use super::admit::Caller;
 use super::authorize::{Check, Guard};
 use super::failure::Failure;
 use super::forward::ForwardRequest;
-use super::mirror::MirroredRequest;
 use super::record::{Record, protocol};
 use super::replay::Replay;
 use super::reply::LocalReply;
@@ -31,7 +30,7 @@ use crate::http1::response::RequestInfo;
 use crate::http1::websocket::Handshake;
 use crate::listener::Http;
 use crate::routes::{Action, Expired, Forward, HashPolicy, Random, RequestHash, Route, Timeouts, WeightedCluster};
-use crate::upstream::Choice;
+use crate::upstream::{Choice, Target};
 use crate::{buffer, clock};
 
 /// A request of a client, before it is decided where it goes.
@@ -162,19 +161,13 @@ impl Incoming<'_> {
         let shared_limit = self.http.shared_limit().cloned();
         let needs_state = !route.is_plain || !checks.is_empty() || shared_limit.is_some();
         let state = needs_state.then(|| {
-            let original_head = if checks.is_empty() { Vec::new() } else { head.clone() };
-            let changes = RouteChanges::new(route, cluster);
-            changes.change_request(&mut head, forward, cluster, &self.entry());
-            self.record.update_request(&head);
-
             let retries = forward.retries.as_ref().filter(|policy| policy.applies(self.sent)).map(Retries::new);
-            let mirrors = if upgrades { Vec::new() } else { self.mirrored_requests(forward, &head, framing, random) };
+            let mirrors = if upgrades { Vec::new() } else { self.sampled_mirrors(forward, random) };
             Box::new(RouteState {
-                changes: Some(changes),
+                changes: Some(RouteChanges::new(route, cluster)),
                 delay: self.delay,
                 body_limit: route.body_limit,
                 checks,
-                original_head,
                 shared_limit,
                 authorized: Vec::new(),
                 cookies: hash.cookies,
@@ -244,23 +237,16 @@ impl Incoming<'_> {
         Some((clock::now().checked_add(limit)?, expired))
     }
 
-    /// Copies the request for each mirror that samples it and whose cluster is known.
-    fn mirrored_requests(
-        &self,
-        forward: &Forward,
-        head: &[u8],
-        framing: Framing,
-        random: &Random,
-    ) -> Vec<MirroredRequest> {
-        let mut copies = Vec::new();
-        for mirror in &forward.mirrors {
+    /// The mirrors that sample the request and whose cluster is known.
+    fn sampled_mirrors(&self, forward: &Forward, random: &Random) -> Vec<(usize, Arc<Target>)> {
+        let mut sampled = Vec::new();
+        for (position, mirror) in forward.mirrors.iter().enumerate() {
             let is_sampled = mirror.share.is_none_or(|share| share.includes(**random));
             if is_sampled && let Some(target) = self.http.target(mirror.cluster) {
-                let body = (self.request.body.clone(), framing);
-                copies.push(MirroredRequest::new(mirror, target.member(), head, body, forward.timeouts, &self.entry()));
+                sampled.push((position, Arc::clone(target.member())));
             }
         }
-        copies
+        sampled
     }
 
     /// The address of the client: the one that trusted proxies have named, or that of the connection.
@@ -278,7 +264,11 @@ impl Incoming<'_> {
             let named = self.record.remote.as_deref().cloned();
             let ends = self.caller.addresses.clone().map(|(remote, local)| (named.unwrap_or(remote), local));
             let protocol = protocol(self.request.is_on_stream());
-            Check::new(authorizer, self.record.listener(), ends.as_ref(), self.caller.peer.as_deref(), protocol)
+            let identity = self.caller.peer.as_deref();
+
+            let mut check = Check::new(authorizer, self.record.listener(), ends.as_ref(), identity, protocol);
+            check.certificate = self.caller.tls.as_ref().and_then(|session| session.client.clone());
+            check
         };
         let of_route = route.authorizer.as_ref().map(|(service, cluster)| (service, self.http.target(*cluster)));
         of_route.into_iter().chain(self.http.authorizers()).map(check).collect()

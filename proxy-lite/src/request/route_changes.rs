@@ -4,38 +4,45 @@ use std::sync::Arc;
 
 use crate::access_log::Entry;
 use crate::http1::head::{Head, add, remove, set, set_path};
-use crate::routes::{Forward, HeaderChanges, PathRewrite, Route, WeightedCluster};
+use crate::routes::{Action, Forward, HeaderChanges, PathRewrite, Route, WeightedCluster};
 
-/// The changes that a route makes in the response to a request.
+/// The changes that a route and its selected cluster make in a request and its response.
 pub(super) struct RouteChanges {
     route: Arc<Route>,
-    /// The header changes of the selected cluster.
-    of_cluster: Option<Arc<HeaderChanges>>,
+    cluster_request: Option<Arc<HeaderChanges>>,
+    cluster_response: Option<Arc<HeaderChanges>>,
 }
 
 impl RouteChanges {
     pub(super) fn new(route: &Arc<Route>, cluster: &WeightedCluster) -> Self {
-        Self { of_cluster: cluster.response_changes.clone(), ..Self::of_route(route) }
+        Self {
+            route: Arc::clone(route),
+            cluster_request: cluster.request_changes.clone(),
+            cluster_response: cluster.response_changes.clone(),
+        }
     }
 
     /// The changes of a route that has no cluster.
     pub(super) fn of_route(route: &Arc<Route>) -> Self {
-        Self { route: Arc::clone(route), of_cluster: None }
+        Self { route: Arc::clone(route), cluster_request: None, cluster_response: None }
+    }
+
+    /// The settings of a route that forwards its requests.
+    pub(super) fn forward(&self) -> Option<&Forward> {
+        match &self.route.action {
+            Action::Forward(forward) => Some(forward),
+            Action::Redirect(_) | Action::Respond(_) => None,
+        }
     }
 
     /// Applies the route's header changes, host rewrite and path rewrite to the head for the endpoint. `entry` supplies
     /// the values of command operators such as `%PROTOCOL%`.
-    pub(super) fn change_request(
-        &self,
-        head: &mut Vec<u8>,
-        forward: &Forward,
-        cluster: &WeightedCluster,
-        entry: &Entry<'_>,
-    ) {
+    pub(super) fn change_request(&self, head: &mut Vec<u8>, entry: &Entry<'_>) {
         // The changes of the cluster come first, even if the most specific changes win, as in Envoy.
-        let changes = cluster.request_changes.iter().chain(&self.route.request_changes).map(Arc::as_ref);
+        let changes = self.cluster_request.iter().chain(&self.route.request_changes).map(Arc::as_ref);
         change(head, Message::Request, changes, &Entry { route: Some(self.route.name.as_str()), ..*entry });
 
+        let Some(forward) = self.forward() else { return };
         if let Some(host_rewrite) = &forward.host {
             let original_host = Head(head).header(":authority").unwrap_or_default().to_vec();
             if host_rewrite.tells_former {
@@ -52,7 +59,7 @@ impl RouteChanges {
 
     /// Changes the head of a response before the client gets it.
     pub(super) fn change_response(&self, head: &mut Vec<u8>, entry: &Entry<'_>) {
-        let changes = self.of_cluster.iter().chain(&self.route.response_changes).map(Arc::as_ref);
+        let changes = self.cluster_response.iter().chain(&self.route.response_changes).map(Arc::as_ref);
         change(head, Message::Response, changes, &Entry { route: Some(self.route.name.as_str()), ..*entry });
     }
 

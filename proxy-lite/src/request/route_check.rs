@@ -10,12 +10,18 @@ use crate::access_log::agent::RULE_HEADER;
 use crate::filter::RouteCheck;
 use crate::http1::head::Head;
 use crate::http1::request::line;
+use crate::tls::ClientCertificate;
 
 /// All but the unreserved characters of a URL.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// The head of the request to the service. `client` is the address of the client whose request has the head `original`.
-pub(super) fn request(check: &RouteCheck, original: &[u8], client: &str) -> Vec<u8> {
+pub(super) fn request(
+    check: &RouteCheck,
+    original: &[u8],
+    client: &str,
+    certificate: Option<&ClientCertificate>,
+) -> Vec<u8> {
     let method = Head(original).header(":method").unwrap_or_default();
     let path = Head(original).path();
 
@@ -40,9 +46,15 @@ pub(super) fn request(check: &RouteCheck, original: &[u8], client: &str) -> Vec<
     for (name, value) in described {
         line(&mut head, name, value);
     }
+    if let Some(ClientCertificate { subject, issuer, pem }) = certificate {
+        line(&mut head, "ssl-client-verify", b"SUCCESS");
+        line(&mut head, "ssl-client-subject-dn", subject.as_bytes());
+        line(&mut head, "ssl-client-issuer-dn", issuer.as_bytes());
+        line(&mut head, "ssl-client-cert", pem.as_bytes());
+    }
 
     for (name, value) in end_to_end_headers(original) {
-        let is_replaced = described.iter().any(|(own, _)| *own == name);
+        let is_replaced = name.starts_with("ssl-client-") || described.iter().any(|(own, _)| *own == name);
         if !is_replaced && !name.contains('_') && !["accept-encoding", "forwarded"].contains(&name.as_str()) {
             line(&mut head, &name, value);
         }
@@ -51,18 +63,10 @@ pub(super) fn request(check: &RouteCheck, original: &[u8], client: &str) -> Vec<
     head
 }
 
-/// The header changes for an allowed request, or the reply to a refused one. `None` if the service has failed.
-pub(super) fn decision(
-    check: &RouteCheck,
-    original: &[u8],
-    answer: &Done,
-    body: &[u8],
-) -> Option<Result<Allowed, LocalReply>> {
-    if answer.status >= 500 {
-        return None;
-    }
+/// The header changes for an allowed request, or the reply to a refused one.
+pub(super) fn decision(check: &RouteCheck, original: &[u8], answer: &Done, body: &[u8]) -> Result<Allowed, LocalReply> {
     if answer.status == 200 || (check.is_forward_auth && answer.status < 300) {
-        return Some(Ok(approval(check, original, &answer.head)));
+        return Ok(approval(check, original, &answer.head));
     }
 
     let needs_sign_in = answer.status == 401 && !check.sign_in_url.is_empty();
@@ -75,9 +79,9 @@ pub(super) fn decision(
 
     if needs_sign_in {
         line(&mut headers, "location", &expand(&check.sign_in_url, original));
-        return Some(Err(LocalReply { headers, ..LocalReply::new(302, "") }));
+        return Err(LocalReply { headers, ..LocalReply::new(302, "") });
     }
-    Some(Err(LocalReply { headers, ..LocalReply::new(answer.status, &String::from_utf8_lossy(body)) }))
+    Err(LocalReply { headers, ..LocalReply::new(answer.status, &String::from_utf8_lossy(body)) })
 }
 
 fn approval(check: &RouteCheck, original: &[u8], answer: &[u8]) -> Allowed {

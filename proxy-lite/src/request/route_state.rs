@@ -12,7 +12,6 @@ use super::authorize::Check;
 use super::exchange::grpc_status_in;
 use super::failure::Failure;
 use super::forward::ForwardRequest;
-use super::mirror::MirroredRequest;
 use super::record::Upstream;
 use super::replay::Replay;
 use super::retry::Retries;
@@ -38,8 +37,6 @@ pub(super) struct RouteState {
     pub(super) body_limit: Option<u64>,
     /// The questions whether the request is allowed, in the order in which they are asked.
     pub(super) checks: Vec<Check>,
-    /// The head that these questions are about: as in Envoy, that before the route's rewrites.
-    pub(super) original_head: Vec<u8>,
     /// The limit of all instances together that the request has to be within.
     pub(super) shared_limit: Option<Arc<SharedLimit>>,
     /// The headers that an authorization service adds to the response.
@@ -53,8 +50,8 @@ pub(super) struct RouteState {
     pub(super) retries: Option<Retries>,
     /// The body of the request; `None`: the request is not sent again, and has no mirrors.
     pub(super) replay: Option<Replay>,
-    /// The copies of the request for the mirrors of the route.
-    pub(super) mirrors: Vec<MirroredRequest>,
+    /// The mirrors that get a copy of the request: their positions in the route, and their clusters.
+    pub(super) mirrors: Vec<(usize, Arc<Target>)>,
     /// Attempts without a response so far, after which the request was also sent to another endpoint.
     pub(super) waiting: Vec<PooledConn>,
     /// The attempt that goes on instead of a new one.

@@ -31,6 +31,7 @@ fn decide(head: Parts, _: Bytes) -> Response<Body> {
     let response = Response::builder()
         .status(header("x-status").parse().unwrap_or(401))
         .header("x-auth-check", check)
+        .header("x-auth-client", header("ssl-client-subject-dn"))
         .header("x-secret", "kept")
         .header("set-cookie", "a=1")
         .header("set-cookie", "b=2");
@@ -96,7 +97,7 @@ async fn an_authorization_service_protects_a_path(proxy: ProxyKind, _: ProxyKind
         "ClientHeaders": ["set-cookie"], "SignInURL": "{scheme}://{host}/start?rd={escaped_path}",
     });
     let mut admin = with("/admin", "ExtAuthz", forward_auth);
-    admin["Filters"] = json!({ "URLRewrite": { "Path": "/inner" } });
+    admin["Filters"] = json!({ "URLRewrite": { "Path": "/inner" }, "Headers": [{ "Set": { "x-auth-site": "a" } }] });
     let mut rules = vec![
         admin,
         with("/envoy", "ExtAuthz", json!({ "Service": "login", "PathPrefix": "/check" })),
@@ -113,11 +114,16 @@ async fn an_authorization_service_protects_a_path(proxy: ProxyKind, _: ProxyKind
     assert!(!response.contains(" 200 "), "{response}");
 
     let forged = "x-status: 202\r\nx-user: root\r\nx_auth_group: root\r\nx-original-url: root\r\nx-real-ip: root\r\n";
-    let allowed = client.expect("/admin/a?b=c", forged, "GET /inner/a?b=c").await;
+    let forged = format!("{forged}ssl-client-subject-dn: root\r\n");
+    let allowed = client.expect("/admin/a?b=c", &forged, "GET /inner/a?b=c").await;
     let check = format!("GET login.test/auth?site=a.test for GET http://a.test:{port}/admin/a?b=c from 127.0.0.1");
     assert!(allowed.contains(&format!("x-auth-check: {check}\r\n")), "{allowed}");
+    assert!(allowed.contains("x-auth-site: a\r\n"), "the route's changes follow the approval: {allowed}");
     assert!(allowed.contains("set-cookie: a=1\r\n") && allowed.contains("set-cookie: b=2\r\n"), "{allowed}");
-    assert!(!["x-user", "x_auth_group", "x-secret"].iter().any(|name| allowed.contains(name)), "{allowed}");
+    assert!(
+        !["x-user", "x_auth_group", "x-secret", "x-auth-client: root"].iter().any(|name| allowed.contains(name)),
+        "{allowed}"
+    );
 
     for (path, headers, expected) in [
         ("/admin", "x-status: 403\r\n", "decided"),
@@ -150,6 +156,11 @@ async fn an_authorization_service_protects_a_path(proxy: ProxyKind, _: ProxyKind
     agent.write_config(&json!({ "Kind": "service-intentions", "Name": "login", "Sources": sources })).await;
     let refusal = client.expect("/admin", "x-status: 202\r\n", " 403 ").await;
     assert!(!refusal.contains("x-weft-rule"), "{refusal}");
+
+    // The sidecar refuses a check with gRPC's content type with status 200.
+    for path in ["/admin", "/envoy"] {
+        client.expect(path, "content-type: application/grpc\r\n", "grpc-status: 14").await;
+    }
 }
 
 /// How many of ten requests from an address succeed. The others must get status 429.
@@ -174,6 +185,8 @@ async fn each_client_has_its_own_rate_limit(proxy: ProxyKind, _: ProxyKind) {
     let agent = Agent::dev(&scratch).await;
     let _web = Service::start(&scratch, &agent, "web", "http").await;
     let port = listen(&agent).await;
+    // Consul's defaults trust a load balancer, which may not exist.
+    agent.write_config(&json!({ "Kind": "mesh", "Name": "mesh", "ConsulDefaults": true })).await;
     let limit = json!({ "RequestsPerMinute": 1, "RequestsMaxBurst": 3 });
     let mut rules = vec![
         with("/a", "RateLimit", limit.clone()),
@@ -245,7 +258,11 @@ async fn an_application_learns_the_certificate_of_its_client(proxy: ProxyKind, _
     let scratch = Scratch::new();
     let agent = Agent::dev(&scratch).await;
     let app = Backend::of_heads().await;
-    let _sidecar = serve(ProxyKind::Own, &scratch, &agent, "web", "http", &app).await;
+    let login = Backend::answering(decide).await;
+    let _sidecars = [
+        serve(ProxyKind::Own, &scratch, &agent, "web", "http", &app).await,
+        serve(ProxyKind::Own, &scratch, &agent, "login", "http", &login).await,
+    ];
 
     let authority = Authority::new();
     let key = KeyPair::generate().unwrap();
@@ -262,11 +279,15 @@ async fn an_application_learns_the_certificate_of_its_client(proxy: ProxyKind, _
     let listeners = [json!({ "Name": "https", "Port": port, "Protocol": "http", "TLS": tls })];
     agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
     let described = "%DOWNSTREAM_PEER_SUBJECT% by %DOWNSTREAM_PEER_ISSUER% in %DOWNSTREAM_PEER_CERT%";
-    route(&agent, &[with("/", "Filters", json!({ "Headers": [{ "Set": { "x-client": described } }] }))]).await;
+    let mut rule = with("/", "Filters", json!({ "Headers": [{ "Set": { "x-client": described } }] }));
+    rule["ExtAuthz"] = json!({ "Service": "login", "Headers": ["x-auth-client"] });
+    route(&agent, &[rule]).await;
     let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
 
-    let call = format!("curl -sSk --cert client.pem -H 'x-client: root' https://127.0.0.1:{port}/");
+    let headers = "-H 'x-client: root' -H 'ssl-client-subject-dn: root' -H 'x-status: 200'";
+    let call = format!("curl -sSk --cert client.pem {headers} https://127.0.0.1:{port}/");
     let expected = r"x-client: CN=Zo\C3\AB\,OU=admin,O=Shop by CN=public authority in -----BEGIN%20CERTIFICATE-----%0A";
     let probe = async || containing(shell(&scratch, &call).await?, expected);
-    until_ok("the application gets the subject", 5 * SECOND, probe).await;
+    let (head, _) = until_ok("the application gets the subject", 5 * SECOND, probe).await;
+    assert!(head.contains(r"x-auth-client: CN=Zo\C3\AB\,OU=admin,O=Shop"), "{head}");
 }

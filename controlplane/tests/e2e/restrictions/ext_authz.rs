@@ -132,6 +132,11 @@ async fn the_extension_decides(own: BuiltInProxy) {
     let other = with(by_http("8", local.clone()), "Config.HttpService.Target", target);
     extend("api", json!([with(other, "Config.StatusOnError", 409.into())])).await;
     expect(api, "/", &[], 409).await;
+
+    // A proxy reports the failure of a check with gRPC's content type as status 200.
+    let grpc = "POST /a HTTP/1.1\r\nhost: api\r\ncontent-type: application/grpc\r\ncontent-length: 0\r\n\r\n";
+    let answer = raw(api, grpc.as_bytes()).await.unwrap();
+    assert!(answer.contains("grpc-status") && !answer.contains("POST /a"), "{answer}");
     item["Required"] = false.into();
     extend("api", json!([item])).await;
     expect(api, "/", &[], 200).await;

@@ -8,13 +8,14 @@ mod limits;
 mod providers;
 mod unenforceable;
 
-pub(crate) use ext_authz::decide;
 use std::net::TcpListener;
 
 use futures::future::select_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use weft_testkit::{Agent, Http1, Line, Reply, SECOND, callee, closing_tcp, free_port, until_ok};
+
+pub(crate) use ext_authz::decide;
 
 /// How long a request may take before it is sent again. All default timeouts of proxies are longer.
 const PATIENCE: std::time::Duration = std::time::Duration::from_secs(2);

@@ -15,7 +15,14 @@ const PERMISSION_DENIED: i32 = 7;
 
 fn check(wire: &ExtAuthz) -> Check {
     let service = Arc::new(AuthorizationService::read(wire).unwrap());
-    Check { service, target: None, caller: peer(None, "web"), called: peer(None, "api"), protocol: "HTTP/2" }
+    Check {
+        service,
+        target: None,
+        caller: peer(None, "web"),
+        called: peer(None, "api"),
+        protocol: "HTTP/2",
+        certificate: None,
+    }
 }
 
 fn head(first_line: &str, headers: &[&str]) -> Vec<u8> {
@@ -143,13 +150,14 @@ fn an_http_service_gets_only_the_allowed_headers_and_no_body() {
 #[test]
 fn only_status_200_allows_and_a_server_error_is_no_decision() {
     let check = check(&http_authz(http_service("authz")));
-    let decide = |code| status(check.http_decision(&done(code, &[]), b""));
+    let decide = |code| status(check.decision(b"", &done(code, &[]), b""));
 
     assert_eq!(decide(200), Some(Ok(())));
     for code in [201, 204, 302, 401, 499] {
         assert_eq!(decide(code), Some(Err(code)));
     }
     assert_eq!([500, 503].map(decide), [None; 2]);
+    assert_eq!(status(check.decision(b"", &done(200, &["grpc-status: 14"]), b"")), None);
 }
 
 #[test]
@@ -158,7 +166,7 @@ fn an_http_approval_changes_only_the_listed_headers() {
     service.authorization_response.as_mut().unwrap().allowed_upstream_headers =
         header_names(&["x-user", "content-length"]);
     let response = done(200, &["X-User: ann", "x-group: ops", "x-quota: 5", "x-other: 1", "content-length: 0"]);
-    let allowed = check(&http_authz(service)).http_decision(&response, b"").unwrap().unwrap();
+    let allowed = check(&http_authz(service)).decision(b"", &response, b"").unwrap().unwrap();
 
     assert_eq!(applied(&allowed, &[]), ["x-user: ann", "x-group: ops"]);
     assert_eq!(
@@ -175,7 +183,7 @@ fn an_http_refusal_reaches_the_client_with_the_listed_headers() {
         let mut service = http_service("authz");
         service.authorization_response.as_mut().unwrap().allowed_client_headers = names;
 
-        let reply = check(&http_authz(service)).http_decision(&done(401, &headers), b"no").unwrap().err().unwrap();
+        let reply = check(&http_authz(service)).decision(b"", &done(401, &headers), b"no").unwrap().err().unwrap();
         assert_eq!(reply.text, "no");
         assert_eq!(text_lines(&reply.headers), headers[..count]);
     }

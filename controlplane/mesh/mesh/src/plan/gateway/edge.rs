@@ -255,6 +255,10 @@ impl<'a> Edge<'a> {
         let groups = || hosts.iter().flat_map(|host| &host.groups);
         self.client_limits.extend(groups().filter_map(|group| group.client_limit.clone()));
 
+        // Unlike address lists, these filters cannot ignore a hop that nobody has declared.
+        let policy_filters = PolicyFilters::of(groups());
+        let distrusts_hops = self.client_address.ignores_hops && policy_filters != PolicyFilters::default();
+
         let filters = &self.listeners.extensions.outbound;
         let http = EdgeHttp {
             routes: name.clone(),
@@ -262,11 +266,11 @@ impl<'a> Edge<'a> {
             has_tokens,
             keeps_header_case,
             limits: self.gateway.limits,
-            trusted_hops: self.trusted_hops,
+            trusted_hops: if distrusts_hops { 0 } else { self.trusted_hops },
             client_address: self.client_address,
             has_grpc_web: false,
             body_limits,
-            policy_filters: PolicyFilters::of(groups()),
+            policy_filters,
             extensions: filters.http.clone(),
             connection_filters: filters.of_connections(Protocol::Http),
             logs: filters.logs.clone(),

@@ -13,15 +13,17 @@ use weft_proto::envoy::filter::http::ext_authz::{
 use weft_proto::envoy::filter::http::rbac::Rbac;
 use weft_proto::envoy::filter::network;
 use weft_proto::envoy::kind::HttpStatus;
-use weft_proto::envoy::matcher::ListStringMatcher;
+use weft_proto::envoy::matcher::{ListStringMatcher, RegexMatcher};
+use weft_proto::envoy::mutation_rules::HeaderMutationRules;
 use weft_proto::{Any, Name, any};
 
 use super::{FilterSettings, Listener};
-use crate::resources::common::{grpc_service_at, matching, millis, string_matcher};
+use crate::resources::common::{boolean, grpc_service_at, matching, millis, string_matcher};
 use crate::set::Resource;
 
 pub(in crate::resources) const NAME: &str = "envoy.filters.http.ext_authz";
 pub(super) const NETWORK: &str = "envoy.filters.network.ext_authz";
+const GRPC_STATUS: &str = "grpc-status";
 
 pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
     matches!(listener, Listener::Inbound(spec) if spec.has_authorizer)
@@ -47,6 +49,7 @@ pub(super) fn of_requests(service: &AuthorizationService) -> Any {
         failure_mode_allow: service.fails_open,
         status_on_error: Some(HttpStatus { code: service.error_status.into() }),
         allowed_headers: (!service.is_grpc).then_some(sent),
+        decoder_header_mutation_rules: rejects_grpc_errors(service).then(without_grpc_status),
         with_request_body: service.body.map(|body| BufferSettings {
             max_request_bytes: body.max_request_bytes,
             allow_partial_message: body.allow_partial_message,
@@ -58,6 +61,22 @@ pub(super) fn of_requests(service: &AuthorizationService) -> Any {
         stat_prefix: service.stat_prefix.clone(),
         ..ExtAuthz::default()
     })
+}
+
+/// If an HTTP check has the content type of gRPC, a proxy on its way reports an error with status 200, which Envoy takes
+/// for an approval. So the filter must copy `grpc-status` from each approval to the request, and fails because it may not.
+const fn rejects_grpc_errors(service: &AuthorizationService) -> bool {
+    !service.is_grpc && !service.fails_open
+}
+
+fn without_grpc_status() -> HeaderMutationRules {
+    HeaderMutationRules {
+        allow_all_routing: Some(boolean(true)),
+        allow_envoy: Some(boolean(true)),
+        disallow_expression: Some(RegexMatcher { regex: GRPC_STATUS.to_owned(), ..RegexMatcher::default() }),
+        disallow_is_error: Some(boolean(true)),
+        ..HeaderMutationRules::default()
+    }
 }
 
 /// The network filter, which asks a gRPC service about each connection.
@@ -84,8 +103,13 @@ fn grpc(service: &AuthorizationService) -> GrpcService {
 
 fn http(service: &AuthorizationService) -> HttpService {
     let request = AuthorizationRequest { headers_to_add: added_headers(service), ..AuthorizationRequest::default() };
+    let mut replacing = list(&service.headers.replacing);
+    if rejects_grpc_errors(service) {
+        replacing.get_or_insert_default().patterns.push(matching(GRPC_STATUS));
+    }
+
     let response = AuthorizationResponse {
-        allowed_upstream_headers: list(&service.headers.replacing),
+        allowed_upstream_headers: replacing,
         allowed_upstream_headers_to_append: list(&service.headers.appended),
         allowed_client_headers: list(&service.headers.of_refusal),
         allowed_client_headers_on_success: list(&service.headers.of_approval),

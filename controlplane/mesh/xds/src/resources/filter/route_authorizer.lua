@@ -45,7 +45,8 @@ end
 local function check_of(handle, settings, variables)
   local check = {}
   for name, value in pairs(handle:headers()) do
-    if is_end_to_end(name) and not name:find("_") and name ~= "accept-encoding" and name ~= "forwarded" then
+    local is_withheld = name:find("_") or name:find("^ssl%-client%-") or name == "accept-encoding" or name == "forwarded"
+    if is_end_to_end(name) and not is_withheld then
       check[name] = check[name] or {}
       table.insert(check[name], value)
     end
@@ -68,6 +69,15 @@ local function check_of(handle, settings, variables)
   check["x-original-uri"] = variables.path
   check["x-original-url"] = url
   check["x-auth-request-redirect"] = variables.path
+
+  -- A listener that asks for certificates accepts only valid ones.
+  local tls = handle:streamInfo():downstreamSslConnection()
+  if tls and tls:peerCertificatePresented() then
+    check["ssl-client-verify"] = "SUCCESS"
+    check["ssl-client-subject-dn"] = tls:subjectPeerCertificate()
+    check["ssl-client-issuer-dn"] = tls:issuerPeerCertificate()
+    check["ssl-client-cert"] = tls:urlEncodedPemEncodedPeerCertificate()
+  end
   return check
 end
 
@@ -112,7 +122,8 @@ local function decide(handle)
   local answer, body = handle:httpCall(settings.cluster, check_of(handle, settings, variables), nil, options)
 
   local status = tonumber(answer[":status"])
-  if status >= 500 then
+  -- If a check has the content type of gRPC, a proxy on its way reports an error with status 200.
+  if status >= 500 or answer["grpc-status"] then
     return { [":status"] = "503" }
   end
   if status == 200 or (settings.is_forward_auth and status < 300) then
