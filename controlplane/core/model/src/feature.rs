@@ -515,7 +515,7 @@ pub const FEATURES: &[Feature] = &[
     Feature { level: OBSERVING, name: "Observing in service-intentions", is_written_by: uses_observing },
     Feature {
         level: ROUTE_POLICIES,
-        name: "ExtAuthz and RateLimit in http-route, and InsecureSkipVerify in api-gateway",
+        name: "ExtAuthz and RateLimit in http-route, InsecureSkipVerify and ClientVerifyDepth in api-gateway, and RegexRewrite in redirects",
         is_written_by: uses_route_policies,
     },
 ];

@@ -96,6 +96,32 @@ async fn listeners_share_a_port_by_server_name(proxy: ProxyKind, sidecars: Proxy
     }
 }
 
+with_both_proxies!(a_listener_limits_the_chain_of_a_client);
+async fn a_listener_limits_the_chain_of_a_client(proxy: ProxyKind, _: ProxyKind) {
+    let scratch = Scratch::new();
+    let agent = Agent::dev(&scratch).await;
+    let _web = Service::start(&scratch, &agent, "web", "http").await;
+    let root = Authority::new();
+    agent.write_config(&inline("site", &root.issue("a.test"))).await;
+
+    let port = free_port();
+    let tls = json!({ "Certificates": [{ "Name": "site" }], "ClientCACertificates": root.pem, "ClientVerifyDepth": 2 });
+    let listeners = [listener("staff", port, "http", &tls)];
+    agent.write_config(&json!({ "Kind": "api-gateway", "Name": "edge", "Listeners": listeners })).await;
+    route(&agent, "staff", json!({ "Rules": [rule("prefix", "/", "web")] })).await;
+    let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
+
+    let department = root.below("department");
+    let mut ann = department.issue("ann");
+    ann.chain += &department.pem;
+    until_ok("one intermediate CA is accepted", 5 * SECOND, async || get_as(port, "a.test", Some(&ann)).await).await;
+
+    let team = department.below("team");
+    let mut bob = team.issue("bob");
+    bob.chain.extend([team.pem, department.pem]);
+    get_as(port, "a.test", Some(&bob)).await.unwrap_err();
+}
+
 with_both_proxies!(a_gateway_verifies_backends_with_tls);
 async fn a_gateway_verifies_backends_with_tls(proxy: ProxyKind, sidecars: ProxyKind) {
     let scratch = Scratch::new();

@@ -45,6 +45,8 @@ pub(crate) struct ExternalTls {
     pub(crate) trust: Trust,
     /// The peer's certificate needs one of these names, if there are any.
     names: Vec<SubjectName>,
+    /// The most CA certificates above that of the peer.
+    depth_max: Option<u32>,
     alpn: Vec<Vec<u8>>,
     /// The server name that a cluster asks for; `None`: the host name of the endpoint.
     server_name: Option<String>,
@@ -107,6 +109,7 @@ impl ExternalTls {
         only!(common, reads [tls_params, tls_certificate_sds_secret_configs, validation_context_type, alpn_protocols]);
         let encoded = common.encode_to_vec();
 
+        let mut depth_max = None;
         let (trust, names) = match common.validation_context_type {
             None => (Trust::Anybody, Vec::new()),
             Some(ValidationContextType::ValidationContext(context))
@@ -116,7 +119,8 @@ impl ExternalTls {
                 (Trust::Anybody, Vec::new())
             }
             Some(ValidationContextType::ValidationContext(mut context)) => {
-                only!(context, reads [trusted_ca, match_typed_subject_alt_names]);
+                only!(context, reads [trusted_ca, match_typed_subject_alt_names, max_verify_depth]);
+                depth_max = context.max_verify_depth.take().map(|depth| depth.value);
                 let names = std::mem::take(&mut context.match_typed_subject_alt_names);
                 (Trust::Inline(Roots::read(&context)?.into()), names)
             }
@@ -135,6 +139,7 @@ impl ExternalTls {
             certificates: common.tls_certificate_sds_secret_configs.iter().map(secret).collect::<Result<_, _>>()?,
             trust,
             names: names.into_iter().map(SubjectName::read).collect::<Result<_, _>>()?,
+            depth_max,
             alpn: common.alpn_protocols.into_iter().map(String::into_bytes).collect(),
             server_name,
             suites: suites(&common.tls_params.unwrap_or_default())?,

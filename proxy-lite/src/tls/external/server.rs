@@ -44,7 +44,7 @@ impl ExternalServer {
             (Trust::Anybody, _) => WebPkiClientVerifier::no_client_auth(),
             (Trust::Inline(_) | Trust::Secret(_), None) => anyhow::bail!("the CA certificates cannot be read"),
             (Trust::Inline(_) | Trust::Secret(_), Some(roots)) => Arc::new(ClientVerifier {
-                authorities: Authorities::new(Arc::clone(roots)),
+                authorities: Authorities::new(Arc::clone(roots)).with_depth_max(inputs.settings.depth_max),
                 subjects: roots.store.subjects(),
             }),
         };
@@ -101,7 +101,8 @@ impl ExternalServer {
     /// Whether a client with these certificates, which `former` has accepted, may stay connected.
     pub(crate) fn still_trusts(&self, chain: &[CertificateDer<'_>], former: &Self) -> bool {
         let Some(own) = &self.inputs.roots else { return true };
-        former.inputs.roots.as_ref().is_some_and(|former| former.bundle == own.bundle)
+        let has_same_depth = former.inputs.settings.depth_max == self.inputs.settings.depth_max;
+        (has_same_depth && former.inputs.roots.as_ref().is_some_and(|former| former.bundle == own.bundle))
             || matches!(chain, [leaf, above @ ..] if self.clients.verify_client_cert(leaf, above, UnixTime::now()).is_ok())
     }
 }

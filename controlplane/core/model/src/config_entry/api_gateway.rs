@@ -16,6 +16,9 @@ use crate::faults::Faults;
 use crate::feature::{DATACENTERS, GATEWAY_FIELDS, ROUTE_POLICIES, TRAFFIC_FIELDS};
 use crate::intention::JwtRequirement;
 
+/// Envoy's limit for `max_verify_depth`.
+const VERIFY_DEPTH_MAX: u32 = 100;
+
 /// The `api-gateway` config entry. Its name is the service name of the gateway.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -87,6 +90,9 @@ pub struct ApiGatewayTls {
     /// The certificates in PEM of which one must have signed that of a client. Not part of Consul.
     #[serde(rename = "ClientCACertificates", skip_serializing_if = "String::is_empty")]
     pub client_ca_certificates: String,
+    /// The most CA certificates above that of a client, including the trusted one; 0 sets no limit. Not part of Consul.
+    #[serde(skip_serializing_if = "is_default")]
+    pub client_verify_depth: u32,
 }
 
 /// A reference to another config entry, such as a certificate or a gateway.
@@ -133,7 +139,8 @@ impl Entry for ApiGateway {
     }
 
     fn level(&self) -> u32 {
-        if self.tls_backends.iter().any(|backend| backend.insecure_skip_verify) {
+        let limits_depth = self.listeners.iter().any(|listener| listener.tls.client_verify_depth > 0);
+        if limits_depth || self.tls_backends.iter().any(|backend| backend.insecure_skip_verify) {
             return ROUTE_POLICIES;
         }
         if self.listeners.iter().any(|listener| listener.source_ranges.is_some() || listener.grpc_web) {
@@ -264,6 +271,11 @@ impl ApiGatewayListener {
             if tls.certificates.is_empty() {
                 faults.add(place, "needs Certificates");
             }
+        } else if tls.client_verify_depth > 0 {
+            faults.add(format!("{place}.TLS.ClientVerifyDepth"), "needs ClientCACertificates");
+        }
+        if tls.client_verify_depth > VERIFY_DEPTH_MAX {
+            faults.add(format!("{place}.TLS.ClientVerifyDepth"), format!("must be at most {VERIFY_DEPTH_MAX}"));
         }
 
         validate_tls_versions(&format!("{place}.TLS"), &tls.min_version, &tls.max_version, &tls.cipher_suites, faults);

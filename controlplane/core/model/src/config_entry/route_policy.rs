@@ -104,7 +104,7 @@ impl RouteAuthorization {
 
     fn validate_forms(&self, place: &str, faults: &mut Faults) {
         for (field, path) in [("Path", &self.path), ("PathPrefix", &self.path_prefix)] {
-            if !path.is_empty() && !path.starts_with('/') {
+            if !path.is_empty() && !path.starts_with('/') && !path.starts_with("{path}") {
                 faults.add(format!("{place}.{field}"), format!("must begin with '/', not {path:?}"));
             }
         }

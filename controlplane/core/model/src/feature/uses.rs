@@ -52,7 +52,8 @@ pub(super) fn uses_observing(command: &Command) -> bool {
 
 pub(super) fn uses_route_policies(command: &Command) -> bool {
     fn has_field(entry: &ConfigEntry) -> bool {
-        matches!(entry.kind(), Kind::HttpRoute | Kind::ApiGateway) && entry.level() >= ROUTE_POLICIES
+        matches!(entry.kind(), Kind::HttpRoute | Kind::ApiGateway | Kind::ServiceRouter)
+            && entry.level() >= ROUTE_POLICIES
     }
     writes_entry(command, has_field)
         || copies(command, |row| matches!(row, Row::Entry(entry) if has_field(&entry.value)))

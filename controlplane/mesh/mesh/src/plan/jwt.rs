@@ -93,7 +93,7 @@ impl Tokens {
             let of_claims = provider.claim_headers.iter().map(|(_, name)| name);
             let names = of_claims.chain(provider.payload_header.iter().map(|(name, _)| name));
             for name in names.filter(|name| header_fault(name, "").is_none()) {
-                reserved.extend(spellings(&name.to_ascii_lowercase()));
+                reserved.extend(header_spellings(&name.to_ascii_lowercase()));
             }
         }
 
@@ -104,7 +104,8 @@ impl Tokens {
 
 /// The names that many applications cannot tell from this one, because they read `x_user` as `x-user`. Envoy needs a list,
 /// so only the first separators vary independently.
-fn spellings(name: &str) -> Vec<String> {
+#[must_use]
+pub fn header_spellings(name: &str) -> BTreeSet<String> {
     const VARIED_MAX: usize = 6;
 
     let mut names = vec![name.to_owned()];
@@ -116,7 +117,7 @@ fn spellings(name: &str) -> Vec<String> {
         names.extend(others);
     }
     names.extend([name.replace('-', "_"), name.replace('_', "-")]);
-    names
+    names.into_iter().collect()
 }
 
 /// Reads a `jwt-provider` entry with its keys, and reports what is wrong with it.

@@ -82,7 +82,7 @@ pub use instance_routes::routes_calls_to_instances;
 pub use instances::{InstanceRequests, is_called_by_address};
 pub(crate) use isolation::asks_for_isolation;
 pub use isolation::{ISOLATED, REFUSED, can_be_hidden, closed_service, hidden_from};
-pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys};
+pub use jwt::{TokenLocation, TokenProvider, Tokens, VerificationKeys, header_spellings};
 pub use listener_form::ListenerForm;
 pub use listener_limits::ListenerLimits;
 pub use on_demand::{Asked, Coverage, destinations_of, is_on_demand, is_on_demand_after_restart};

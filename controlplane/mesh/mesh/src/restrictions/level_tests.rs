@@ -98,6 +98,8 @@ const LEVELS: &[(&str, &str, u32, &str)] = &[
     ("http-route", "Rules.ExtAuthz", 14, r#"{"Rules": [{"ExtAuthz": {}}]}"#),
     ("http-route", "Rules.RateLimit", 14, r#"{"Rules": [{"RateLimit": {}}]}"#),
     ("api-gateway", "TLSBackends.InsecureSkipVerify", 14, r#"{"TLSBackends": [{"InsecureSkipVerify": true}]}"#),
+    ("api-gateway", "Listeners.TLS.ClientVerifyDepth", 14, r#"{"Listeners": [{"TLS": {"ClientVerifyDepth": 1}}]}"#),
+    ("service-router", "Routes.Redirect.RegexRewrite", 14, r#"{"Routes": [{"Redirect": {"RegexRewrite": {}}}]}"#),
     ("http-route", "Rules.Filters.Fault", 13, r#"{"Rules": [{"Filters": {"Fault": {}}}]}"#),
     ("http-route", "Rules.Services.Filters.Fault", 13, r#"{"Rules": [{"Services": [{"Filters": {"Fault": {}}}]}]}"#),
     ("network-intentions", "Name", 13, "{}"),

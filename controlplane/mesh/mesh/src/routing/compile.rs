@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use weft_model::config_entry::{HeaderModifiers, Protocol, RouteDestination, RouteMirror};
+use weft_model::config_entry::{HeaderModifiers, Protocol, RouteDestination, RouteMirror, RouteRegexRewrite};
 use weft_model::discovery_chain::{CompiledChain, CompiledResolver, CompiledRoute, CompiledSplit, Node, Target};
 use weft_model::{Timeout, re2};
 
@@ -119,7 +119,8 @@ impl Compiler<'_> {
 
         let next = self.chain.nodes.get(&route.next_node);
         let action = if let Some(redirect) = &definition.redirect {
-            Action::Redirect(Redirect::of(redirect, &criteria))
+            let by_regex = redirect.regex_rewrite.as_ref().and_then(|regex| self.regex_rewrite(regex));
+            Action::Redirect(Redirect::of(redirect, &criteria, by_regex))
         } else if let Some(respond) = &definition.respond {
             Action::Respond(Respond::of(respond))
         } else {
@@ -202,9 +203,13 @@ impl Compiler<'_> {
     }
 
     fn rewrite(&mut self, to: &RouteDestination, criteria: &Criteria) -> Option<Rewrite> {
-        let Some(regex) = &to.regex_rewrite else {
-            return Rewrite::prefix(&criteria.path, criteria.ignore_case, &to.prefix_rewrite, self.defaults);
-        };
+        match &to.regex_rewrite {
+            Some(regex) => self.regex_rewrite(regex),
+            None => Rewrite::prefix(&criteria.path, criteria.ignore_case, &to.prefix_rewrite, self.defaults),
+        }
+    }
+
+    fn regex_rewrite(&mut self, regex: &RouteRegexRewrite) -> Option<Rewrite> {
         let Some(pattern) = re2::translate_with_groups(&regex.pattern) else {
             self.ignored.push(format!("RegexRewrite has no effect: proxies do not support {:?}", regex.pattern));
             return None;

@@ -34,14 +34,14 @@ pub struct Respond {
 }
 
 impl Redirect {
-    pub(super) fn of(redirect: &RouteRedirect, criteria: &Criteria) -> Self {
+    pub(super) fn of(redirect: &RouteRedirect, criteria: &Criteria, by_regex: Option<Rewrite>) -> Self {
         let whole = (!redirect.path.is_empty()).then(|| RedirectPath::Whole(redirect.path.clone()));
         let prefix = || Rewrite::prefix(&criteria.path, criteria.ignore_case, &redirect.path_prefix, Defaults::Weft);
         Self {
             scheme: redirect.scheme.clone(),
             host: redirect.host.clone(),
             port: Some(redirect.port).filter(|port| *port > 0),
-            path: whole.or_else(|| prefix().map(RedirectPath::Rewrite)),
+            path: whole.or_else(|| by_regex.or_else(prefix).map(RedirectPath::Rewrite)),
             strip_query: redirect.strip_query,
             status: if redirect.status == 0 { 301 } else { redirect.status },
             headers: redirect.headers.clone().into_iter().collect(),

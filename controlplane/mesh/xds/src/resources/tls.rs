@@ -25,7 +25,7 @@ use weft_proto::envoy::extension::tls::{
 };
 use weft_proto::envoy::matcher::StringMatcher;
 
-use super::common::{ads, boolean, exact, grpc_service, matching, millis};
+use super::common::{ads, boolean, exact, grpc_service, matching, millis, uint};
 use super::secret::{CALLERS, LEAF, ROOTS, of_linked_callers, of_peer};
 
 /// The TLS transport socket of a public listener. Clients need a certificate with a SPIFFE ID that the
@@ -136,10 +136,14 @@ fn verifying(
 /// The TLS transport socket of a gateway's listener for clients outside the mesh.
 pub(super) fn edge(spec: &EdgeTls, is_http: bool) -> TransportSocket {
     let verifies = !spec.client_roots.is_empty();
+    let clients = CertificateValidationContext {
+        max_verify_depth: spec.verify_depth.map(uint),
+        ..trusting(&spec.client_roots, Vec::new())
+    };
     let common = CommonTlsContext {
         tls_params: Some(parameters(&spec.rules)),
         tls_certificate_sds_secret_configs: spec.certificates.iter().map(referenced).collect(),
-        validation_context_type: verifies.then(|| trusting(&spec.client_roots, Vec::new())),
+        validation_context_type: verifies.then_some(ValidationContextType::ValidationContext(clients)),
         alpn_protocols: if is_http { vec!["h2".to_owned(), "http/1.1".to_owned()] } else { Vec::new() },
         ..CommonTlsContext::default()
     };
@@ -167,7 +171,7 @@ pub(super) fn to_backend(spec: &TlsBackendCluster) -> TransportSocket {
             ..CertificateValidationContext::default()
         })
     } else {
-        trusting(&spec.roots, spec.names.iter().map(matcher).collect())
+        ValidationContextType::ValidationContext(trusting(&spec.roots, spec.names.iter().map(matcher).collect()))
     };
 
     let common = CommonTlsContext {
@@ -181,15 +185,15 @@ pub(super) fn to_backend(spec: &TlsBackendCluster) -> TransportSocket {
 }
 
 /// Accepts the certificates of these CAs that have one of the names, or without `names` all of them.
-fn trusting(pem: &str, names: Vec<SubjectAltNameMatcher>) -> ValidationContextType {
+fn trusting(pem: &str, names: Vec<SubjectAltNameMatcher>) -> CertificateValidationContext {
     // Envoy cannot read indented PEM, which a heredoc often has.
     let specifier =
         Some(data_source::Specifier::InlineString(pem.lines().flat_map(|line| [line.trim(), "\n"]).collect()));
-    ValidationContextType::ValidationContext(CertificateValidationContext {
+    CertificateValidationContext {
         trusted_ca: Some(DataSource { specifier, ..DataSource::default() }),
         match_typed_subject_alt_names: names,
         ..CertificateValidationContext::default()
-    })
+    }
 }
 
 /// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names` unless

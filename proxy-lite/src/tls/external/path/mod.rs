@@ -41,6 +41,8 @@ pub(super) struct Authorities {
     /// The subject of each trusted certificate, so that a handshake parses only those that it needs.
     subjects: Vec<Option<Name>>,
     crls: Vec<Option<Crl>>,
+    /// The most CA certificates in a path.
+    depth_max: Option<u32>,
 }
 
 #[derive(Clone)]
@@ -63,7 +65,11 @@ struct Search<'a> {
 impl Authorities {
     pub(super) fn new(roots: Arc<Roots>) -> Self {
         let subjects = roots.bundle.certificates.iter().map(|der| Some(Certificate::parse(der)?.subject)).collect();
-        Self { subjects, crls: roots.bundle.crls.iter().map(|der| Crl::parse(der)).collect(), roots }
+        Self { subjects, crls: roots.bundle.crls.iter().map(|der| Crl::parse(der)).collect(), roots, depth_max: None }
+    }
+
+    pub(super) fn with_depth_max(self, depth_max: Option<u32>) -> Self {
+        Self { depth_max, ..self }
     }
 
     /// Checks the certificates that a peer has sent. The caller checks the names in `leaf`.
@@ -139,7 +145,11 @@ impl<'a> Search<'a> {
 
     /// Checks a path whose signatures are valid.
     fn check(&self, path: &[Certificate<'_>]) -> Result<(), CertificateError> {
-        let Authorities { roots, crls, .. } = self.authorities;
+        let Authorities { roots, crls, depth_max, .. } = self.authorities;
+        if depth_max.is_some_and(|max| path.len() - 1 > max as usize) {
+            return Err(refusal("the path is longer than the listener allows"));
+        }
+
         for (at, certificate) in path.iter().enumerate() {
             if roots.bundle.distrust_of(certificate.der).is_some() {
                 return Err(refusal("the trust settings of a CA reject it"));

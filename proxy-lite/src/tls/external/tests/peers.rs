@@ -21,6 +21,7 @@ fn trusting(pem: &str, suite: CipherSuite, names: Vec<SubjectName>) -> TlsInputs
         certificates: Vec::new(),
         trust: Trust::Secret("roots".to_owned()),
         names,
+        depth_max: None,
         alpn: Vec::new(),
         server_name: None,
         suites: vec![suite],

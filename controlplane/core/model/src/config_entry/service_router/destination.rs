@@ -227,20 +227,25 @@ impl RouteDestination {
         }
 
         if let Some(rewrite) = &self.regex_rewrite {
-            if rewrite.pattern.is_empty() {
-                faults.add(format!("{place}.RegexRewrite.Pattern"), "is required");
-            }
+            rewrite.validate(&format!("{place}.RegexRewrite"), faults);
             if !self.prefix_rewrite.is_empty() {
                 faults.add(place, "should only contain one of PrefixRewrite or RegexRewrite");
             }
-            validate_proxy_regex(&format!("{place}.RegexRewrite.Pattern"), &rewrite.pattern, faults);
-            validate_no_controls(&format!("{place}.RegexRewrite.Substitution"), &rewrite.substitution, faults);
-            rewrite.validate_groups(&format!("{place}.RegexRewrite.Substitution"), faults);
         }
     }
 }
 
 impl RouteRegexRewrite {
+    /// Adds a fault for each invalid field. `place` is the path of this block in its document.
+    pub fn validate(&self, place: &str, faults: &mut Faults) {
+        if self.pattern.is_empty() {
+            faults.add(format!("{place}.Pattern"), "is required");
+        }
+        validate_proxy_regex(&format!("{place}.Pattern"), &self.pattern, faults);
+        validate_no_controls(&format!("{place}.Substitution"), &self.substitution, faults);
+        self.validate_groups(&format!("{place}.Substitution"), faults);
+    }
+
     /// Proxies accept a group that does not exist, but then leave the path unchanged.
     fn validate_groups(&self, place: &str, faults: &mut Faults) {
         let groups = crate::regexp::compile(&self.pattern).map_or(9, |pattern| pattern.captures_len() - 1);

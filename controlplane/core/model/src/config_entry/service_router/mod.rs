@@ -12,7 +12,7 @@ use super::Entry;
 use super::shared::validate_name;
 use crate::catalog::Meta;
 use crate::faults::Faults;
-use crate::feature::{ENTRY_ADDITIONS, GATEWAY_FIELDS};
+use crate::feature::{ENTRY_ADDITIONS, GATEWAY_FIELDS, ROUTE_POLICIES};
 
 pub use cors::RouteCors;
 pub use criteria::{RouteCookie, RouteGrpc, RouteHeader, RouteHttpMatch, RouteMatch, RouteQueryParam, RouteRange};
@@ -87,6 +87,11 @@ impl Entry for ServiceRouter {
     }
 
     fn level(&self) -> u32 {
+        let mut redirects = self.routes.iter().flat_map(|route| &route.redirect);
+        if redirects.any(|redirect| redirect.regex_rewrite.is_some()) {
+            return ROUTE_POLICIES;
+        }
+
         let is_new = |route: &Route| {
             route.cors.is_some() || route.redirect.as_ref().is_some_and(|redirect| !redirect.headers.is_empty())
         };

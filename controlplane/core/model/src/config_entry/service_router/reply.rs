@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::RouteRegexRewrite;
 use crate::config_entry::header_fault;
 use crate::config_entry::shared::is_default;
 use crate::faults::Faults;
@@ -31,6 +32,9 @@ pub struct RouteRedirect {
     /// Replaces the matched prefix of the path.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path_prefix: String,
+    /// Changes the path by a regular expression.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub regex_rewrite: Option<RouteRegexRewrite>,
     /// Removes the query.
     #[serde(skip_serializing_if = "is_default")]
     pub strip_query: bool,
@@ -69,6 +73,12 @@ impl RouteRedirect {
 
         if !self.path.is_empty() && !self.path_prefix.is_empty() {
             faults.add(place, "should only contain one of Path or PathPrefix");
+        }
+        if let Some(rewrite) = &self.regex_rewrite {
+            rewrite.validate(&format!("{place}.RegexRewrite"), faults);
+            if !self.path.is_empty() || !self.path_prefix.is_empty() {
+                faults.add(place, "should only contain one of Path, PathPrefix or RegexRewrite");
+            }
         }
         if !self.path_prefix.is_empty() && !has_prefix {
             faults.add(

@@ -195,7 +195,9 @@ fn tls(edge: &mut Edge<'_>, about: &str, listeners: &[BoundListener<'_>], mut na
     };
     // The listeners of a port share its handshakes, which have to satisfy all of them.
     let rules = listeners.iter().map(of_listener).reduce(TlsRules::and)?;
-    Some(EdgeTls { rules, certificates, client_roots: first.tls.client_ca_certificates.clone() })
+    let depths = listeners.iter().map(|bound| bound.listener.tls.client_verify_depth);
+    let verify_depth = depths.filter(|depth| *depth > 0).min();
+    Some(EdgeTls { rules, certificates, client_roots: first.tls.client_ca_certificates.clone(), verify_depth })
 }
 
 /// Adds the secret of a certificate.

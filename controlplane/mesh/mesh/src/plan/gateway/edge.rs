@@ -378,7 +378,8 @@ pub(super) fn tls(
     if matches!(versions.tls_min_version.as_str(), "" | "TLS_AUTO") {
         "TLSv1_2".clone_into(&mut versions.tls_min_version);
     }
-    EdgeTls { rules: TlsRules::read(Some(&versions), about, notices), certificates, client_roots: String::new() }
+    let rules = TlsRules::read(Some(&versions), about, notices);
+    EdgeTls { rules, certificates, client_roots: String::new(), verify_depth: None }
 }
 
 /// A route that the gateway answers itself.

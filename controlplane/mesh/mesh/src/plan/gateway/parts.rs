@@ -159,6 +159,8 @@ pub struct EdgeTls {
     pub certificates: Vec<SecretRef>,
     /// The CA certificates in PEM that verify clients; empty: clients need no certificate.
     pub client_roots: String,
+    /// The most CA certificates above that of a client.
+    pub verify_depth: Option<u32>,
 }
 
 /// A reference to an SDS secret.
