@@ -72,7 +72,8 @@ pub fn aftereffects(state: &State, default: DefaultPolicy, since: Timestamp) -> 
             let mut found = openings(&mut comparison, subject, revision);
             for call in gateway_calls(&comparison, subject, revision).into_iter().take(gateway_calls_left) {
                 gateway_calls_left -= 1;
-                found.extend(lost_route(&mut comparison, call));
+                let opened = lost_route_authorization(&comparison, &call);
+                found.extend(opened.or_else(|| lost_route(&mut comparison, call)));
             }
 
             for (from, to, effect) in found {
@@ -176,6 +177,16 @@ fn gateway_calls(comparison: &Comparison<'_>, subject: &Subject, revision: &Revi
 
     let is_concerned = |call: &Call| services.contains(&call.to) || call.from.service.as_str() == former.value.name();
     comparison.states[0].calls.router.gateway_calls().into_iter().filter(is_concerned).collect()
+}
+
+/// Whether a gateway still calls a service, and no longer asks an authorization service for any of those calls.
+fn lost_route_authorization(comparison: &Comparison<'_>, call: &Call) -> Option<Found> {
+    let [was, is] = comparison.tables(call).map(|tables| {
+        let rules = tables.iter().flat_map(|table| &table.listener).flat_map(|listener| &listener.rules);
+        Vec::from_iter(rules.filter(|rule| rule.services.contains(&call.to)).map(|rule| rule.authorizer.is_some()))
+    });
+    let is_lost = was.contains(&true) && !is.is_empty() && !is.contains(&true);
+    is_lost.then(|| (call.from.clone(), call.to.clone(), Effect::LostAuthorization))
 }
 
 fn lost_route(comparison: &mut Comparison<'_>, call: Call) -> Option<Found> {

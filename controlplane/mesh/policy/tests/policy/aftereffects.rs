@@ -80,6 +80,15 @@ fn a_rewrite_that_drops_a_requirement_or_a_route_is_found() {
     defaults["ExtAuthz"] = json!({"Service": "guard"});
     assert_eq!(listed(&with(&with(&state, defaults), plain)), ["* > api: LostAuthorization"]);
 
+    let listeners = [json!({"Name": "http", "Port": 80, "Protocol": "http"})];
+    let edge = with(&state, json!({"Kind": "api-gateway", "Name": "edge", "Listeners": listeners}));
+    let route = |authorizer: Value| {
+        let rule = json!({"Services": [{"Name": "api"}], "ExtAuthz": authorizer});
+        json!({"Kind": "http-route", "Name": "api", "Parents": [{"Name": "edge"}], "Rules": [rule]})
+    };
+    let guarded = with(&edge, route(json!({"Service": "api"})));
+    assert_eq!(listed(&with(&guarded, route(Value::Null))), ["edge > api: LostAuthorization"]);
+
     let gateway = |host| {
         let listener = json!({"Port": 80, "Protocol": "http", "Services": [{"Name": "api", "Hosts": [host]}]});
         json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]})
