@@ -357,7 +357,7 @@ impl Containers<'_> {
             (annotations::MEMORY_LIMIT, "limits", "memory"),
         ] {
             let Some(quantity) = self.annotations.text(key) else { continue };
-            if !is_quantity(quantity) {
+            if super::quantity::parse(quantity).is_none() {
                 return Err(expected(key, "a quantity such as 100m or 64Mi", quantity));
             }
             resources[bound][resource] = json!(quantity);
@@ -389,13 +389,6 @@ fn check_limit(name: &str, value: &str) -> Result<(), &'static str> {
         return Err("limits such as max-connections=1000,header-timeout=10s");
     }
     Ok(())
-}
-
-/// Whether a text is a non-negative number with an optional Kubernetes unit.
-fn is_quantity(text: &str) -> bool {
-    let units = ["m", "k", "M", "G", "T", "Ki", "Mi", "Gi", "Ti"];
-    let number = units.iter().find_map(|unit| text.strip_suffix(unit)).unwrap_or(text);
-    number.parse::<f64>().is_ok_and(|number| number.is_finite() && number >= 0.0)
 }
 
 /// Whether a text is an IP address, with or without a prefix length.

@@ -16,6 +16,7 @@ mod moving_tests;
 pub(crate) mod on_node;
 pub(crate) mod ports;
 pub(crate) mod probes;
+mod quantity;
 pub(crate) mod quota;
 pub(crate) mod registration;
 pub(crate) mod selection;

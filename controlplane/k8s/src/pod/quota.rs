@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{LOGIN_CONTAINER, PROBER_CONTAINER, PROXY_CONTAINER, REDIRECT_CONTAINER, annotations, manifest};
+use super::{LOGIN_CONTAINER, PROBER_CONTAINER, PROXY_CONTAINER, REDIRECT_CONTAINER, annotations, manifest, quantity};
 use crate::kubernetes::Object;
 use crate::names::GATEWAY_LABEL;
 
@@ -39,6 +39,29 @@ fn is_added(container: &Value) -> bool {
         .any(|name| container["name"] == *name)
 }
 
+/// Whether a quota counts a pod. A scope that weft does not evaluate counts each pod.
+pub(crate) fn applies(quota: &Object, pod: &Object) -> bool {
+    let has_deadline = !pod.spec["activeDeadlineSeconds"].is_null();
+    let class = &pod.spec["priorityClassName"];
+    let has_class = class.as_str().is_some_and(|name| !name.is_empty());
+
+    let holds = |scope: &Value, operator: &str, values: &[Value]| match (scope.as_str().unwrap_or_default(), operator) {
+        ("Terminating", _) => has_deadline,
+        ("NotTerminating", _) => !has_deadline,
+        ("PriorityClass", "Exists") => has_class,
+        ("PriorityClass", "DoesNotExist") => !has_class,
+        ("PriorityClass", "In") => values.contains(class),
+        ("PriorityClass", "NotIn") => !values.contains(class),
+        _ => true,
+    };
+    let mut selectors = manifest::list(&quota.spec["scopeSelector"], "matchExpressions").iter();
+    manifest::list(&quota.spec, "scopes").iter().all(|scope| holds(scope, "Exists", &[]))
+        && selectors.all(|selector| {
+            let operator = selector["operator"].as_str().unwrap_or_default();
+            holds(&selector["scopeName"], operator, manifest::list(selector, "values"))
+        })
+}
+
 impl Limit {
     /// Whether a quota needs this limit, and no LimitRange supplies it.
     pub(crate) fn is_demanded(self, quotas: &[Object], ranges: &[Object]) -> bool {
@@ -66,11 +89,16 @@ impl Limit {
         }
 
         for container in manifest::all_containers(spec).filter(|container| self.of(container).is_null()) {
+            // The API server refuses a limit below the request.
+            let request = &container["resources"]["requests"][resource];
+            let amount = |value: &Value| value.as_str().and_then(quantity::parse).or(value.as_f64());
+            let limit = if amount(request) > amount(&limit) { request } else { &limit }.clone();
+
             let limits = ["resources", "limits"].into_iter().try_fold(container, |parent, field| {
                 Some(parent.as_object_mut()?.entry(field).or_insert_with(|| json!({})))
             });
             if let Some(Value::Object(limits)) = limits {
-                limits.insert(resource.to_owned(), limit.clone());
+                limits.insert(resource.to_owned(), limit);
             }
         }
         warning
@@ -110,6 +138,25 @@ mod tests {
             assert_eq!(pod.spec["initContainers"][0]["resources"]["limits"], json!({"memory": "150Mi", "cpu": limit}));
             assert_eq!(cpu.of(&pod.spec["initContainers"][1]), limit);
             assert_eq!(cpu.of(&pod.spec["containers"][0]), "2");
+        }
+
+        let mut large = pod("{limits: {cpu: 2}}", "{requests: {cpu: 1500m}}");
+        cpu.add(&mut large.spec);
+        assert_eq!(cpu.of(&large.spec["initContainers"][1]), "1500m");
+    }
+
+    #[test]
+    fn a_quota_with_scopes_counts_only_its_pods() {
+        let selector = "scopeSelector: {matchExpressions: [{scopeName: PriorityClass, operator: In, values: [high]}]}";
+        for (scopes, pod, expected) in [
+            ("scopes: [Terminating]", "{}", false),
+            ("scopes: [Terminating]", "{activeDeadlineSeconds: 9}", true),
+            ("scopes: [NotTerminating, NotBestEffort]", "{}", true),
+            (selector, "{}", false),
+            (selector, "{priorityClassName: high}", true),
+        ] {
+            let quota = object(&format!("spec: {{{scopes}}}"));
+            assert_eq!(applies(&quota, &object(&format!("spec: {pod}"))), expected, "{scopes} {pod}");
         }
     }
 }

@@ -58,10 +58,10 @@ pub(super) async fn mutate(context: &Context, Review { request }: Review) -> Val
     let annotations = pod.metadata.annotations.clone();
     let labels = pod.metadata.labels.clone();
 
-    let injection = if solver::is_solver(context, &request.namespace, &request.user_info, &pod).await {
-        Ok(solver::without_proxy(pod))
-    } else {
-        injection(context, &request.namespace, pod).await
+    let injection = match solver::is_solver(context, &request.namespace, &request.user_info, &pod).await {
+        Ok(true) => Ok(solver::without_proxy(pod)),
+        Ok(false) => injection(context, &request.namespace, pod).await,
+        Err(why) => Err(why),
     };
     let response = injection.map(|Injection { pod, warnings }| {
         let Some(pod) = pod else { return json!({"warnings": warnings}) };
@@ -151,8 +151,9 @@ async fn satisfy_quotas(context: &Context, namespace: &str, pod: &mut Object) ->
 
     let list = |resource| context.kubernetes.list(resource, namespace, "");
     let read = timeout(LOOKUP_TIMEOUT, async { tokio::try_join!(list(&RESOURCE_QUOTA), list(&LIMIT_RANGE)) });
-    let Ok(Ok((quotas, ranges))) = read.await else { return Vec::new() };
+    let Ok(Ok((mut quotas, ranges))) = read.await else { return Vec::new() };
 
+    quotas.retain(|quota| quota::applies(quota, pod));
     limits.retain(|limit| limit.is_demanded(&quotas, &ranges));
     limits.into_iter().filter_map(|limit| limit.add(&mut pod.spec)).collect()
 }

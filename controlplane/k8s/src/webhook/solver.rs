@@ -3,7 +3,9 @@
 
 use serde::Deserialize;
 use serde_json::json;
+use tokio::time::timeout;
 
+use super::admission::LOOKUP_TIMEOUT;
 use crate::controller::Context;
 use crate::kubernetes::Object;
 use crate::kubernetes::resource::ACCESS_REVIEW;
@@ -21,9 +23,16 @@ pub(super) struct User {
 }
 
 /// Anybody can copy the label, so the pod's creator also needs a right that only cert-manager's controller has.
-pub(super) async fn is_solver(context: &Context, namespace: &str, creator: &User, pod: &Object) -> bool {
+///
+/// Without an answer the pod is refused, so that cert-manager tries again. With a sidecar, it would fail until it is deleted.
+pub(super) async fn is_solver(
+    context: &Context,
+    namespace: &str,
+    creator: &User,
+    pod: &Object,
+) -> Result<bool, String> {
     if pod.label(LABEL) != Some("true") {
-        return false;
+        return Ok(false);
     }
 
     let attributes = json!({
@@ -31,7 +40,9 @@ pub(super) async fn is_solver(context: &Context, namespace: &str, creator: &User
     });
     let review =
         json!({"spec": {"user": creator.username, "groups": creator.groups, "resourceAttributes": attributes}});
-    context.kubernetes.is_allowed(&ACCESS_REVIEW, review).await.unwrap_or(false)
+    let unknown = |why: String| format!("cannot check whether cert-manager creates this pod: {why}");
+    let answer = timeout(LOOKUP_TIMEOUT, context.kubernetes.is_allowed(&ACCESS_REVIEW, review)).await;
+    answer.map_err(|elapsed| unknown(elapsed.to_string()))?.map_err(|error| unknown(error.to_string()))
 }
 
 /// The annotation also tells the checks and the nodes that the pod needs no proxy.
