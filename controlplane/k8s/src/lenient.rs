@@ -18,6 +18,16 @@ pub(crate) fn decode<T: DeserializeOwned + Default>(value: &Value) -> T {
     T::deserialize(Lenient(value)).unwrap_or_default()
 }
 
+/// Kubernetes takes a label or an annotation without a value, as charts render them, for an empty text.
+pub(crate) fn fill_empty_values(metadata: &mut Value) {
+    for field in ["labels", "annotations"] {
+        let Some(Value::Object(pairs)) = metadata.get_mut(field) else { continue };
+        for value in pairs.values_mut().filter(|value| value.is_null()) {
+            *value = "".into();
+        }
+    }
+}
+
 /// A decoded value together with its JSON, so that it can be written back with the fields that weft does not know.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct WithJson<T> {

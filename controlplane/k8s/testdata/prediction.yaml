@@ -132,3 +132,15 @@ apiVersion: gateway.networking.k8s.io/v1
 kind: HTTPRoute
 metadata: {name: notes, namespace: lab}
 spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{name: notes, port: 80}]}]}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: HTTPRoute
+metadata: {name: misspelt, namespace: lab}
+spec: {parentRefs: [{name: egde}], rules: [{backendRefs: [{name: notes, port: 80}]}]}
+---
+apiVersion: weft.internal/v1alpha1
+kind: TrafficPolicy
+metadata: {name: office, namespace: lab}
+spec:
+  targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: egde}]
+  sourceRanges: {allow: [192.0.2.0/24]}

@@ -139,9 +139,8 @@ impl<'a> Plan<'a> {
         Plan { entries: Entries::none(), addresses, resources, gateway_api, remote_services, problems }
     }
 
-    /// The ways into the mesh, after the servers have refused the entries of these sources.
-    pub(crate) fn entrances(&self, refused: &BTreeMap<String, String>) -> Vec<gateway_api::entrances::Entrance> {
-        self.gateway_api.entrances(refused)
+    pub(crate) const fn gateway_api(&self) -> &gateway_api::Planned {
+        &self.gateway_api
     }
 
     pub(crate) fn updates(&self, results: &WriteResults<'_>) -> Vec<Update> {

@@ -196,6 +196,9 @@ pub(crate) fn outcomes(routes: Vec<Route>, request: &Request) -> String {
             (Action::Redirect(redirect), _) => {
                 let prefix = match &redirect.path {
                     Some(RedirectPath::Rewrite(Rewrite::Prefix(prefix))) => format!(" prefix {prefix}"),
+                    Some(RedirectPath::Rewrite(Rewrite::Regex { substitution, .. })) => {
+                        format!(" regex {substitution}")
+                    }
                     path => path.as_ref().map(|path| format!(" {path:?}")).unwrap_or_default(),
                 };
                 format!(

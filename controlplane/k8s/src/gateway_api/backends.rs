@@ -1,7 +1,6 @@
 //! Compiles a route for one parent: resolves the backends of its rules, and adds the splitters that divide requests.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 use weft_model::config_entry::{
@@ -182,17 +181,18 @@ pub(super) fn authorizer(
     parent: Parent<'_>,
     callee: &ext_authz::Callee,
 ) -> Result<(String, BTreeSet<String>), String> {
-    // The protocol of the checks does not depend on that of the route.
-    let resource = if route.is_grpc() && !callee.is_grpc { HTTP_ROUTE } else { route.resource };
-    let route = Route { resource, object: Arc::clone(&route.object), parents: BTreeMap::new() };
+    let unusable = |fault: Fault| format!("the authorization service cannot be called: {}", fault.message);
+    let (found, _) = service(planner, route, parent, &callee.reference).map_err(unusable)?;
+
+    // The route has the right to call the Service, but the protocol of the checks does not depend on its own.
+    let route = Route::standing_for(HTTP_ROUTE, &found.key(), Vec::new());
+    let reference = ObjectRef { namespace: None, ..callee.reference.clone() };
     let mut compiler = Compiler { planner, route: &route, parent, attachment: Attachment::default() };
 
     let connection = Connection { has_tls: callee.has_tls, ..Connection::default() };
     let mut protocol = callee.is_grpc.then(|| "grpc".to_owned());
-    match compiler.backend_name(&callee.reference, &connection, &mut protocol) {
-        Ok(name) => Ok((name, compiler.attachment.called)),
-        Err(fault) => Err(format!("the authorization service cannot be called: {}", fault.message)),
-    }
+    let name = compiler.backend_name(&reference, &connection, &mut protocol).map_err(unusable)?;
+    Ok((name, compiler.attachment.called))
 }
 
 /// Compiles each match into the routes that `routes` builds from its criteria.
@@ -234,7 +234,15 @@ impl Compiler<'_, '_, '_, '_> {
         let filters = self.with_policies(filters.clone()).map_err(Fault::with("InvalidExtensionRef"));
         let Some(filters) = self.noted(filters) else { return fail_all().into_iter().map(Compiled::guarded).collect() };
 
-        let mut compiled = self.valid_rule(position, matches, &filters, failure).unwrap_or_else(fail_all);
+        let valid = self.valid_rule(position, matches, &filters, failure);
+        if !filters.admission.sources.is_closed() {
+            self.attachment.has_open_rule = true;
+            if valid.is_none() {
+                self.attachment.rule_without_backend.get_or_insert(position);
+            }
+        }
+
+        let mut compiled = valid.unwrap_or_else(fail_all);
         for route in &mut compiled {
             route.admission.clone_from(&filters.admission);
         }
@@ -271,6 +279,12 @@ impl Compiler<'_, '_, '_, '_> {
             _ => return Err(ext_authz::ONLY_ONE.to_owned()),
         };
 
+        if let Some(rewrite) = combined.regex_rewrite {
+            if filters.prefix.is_some() || filters.destination.regex_rewrite.is_some() || filters.redirect.is_some() {
+                return Err("regexRewrite cannot be combined with a redirect or another rewrite of the path".to_owned());
+            }
+            filters.destination.regex_rewrite = Some(rewrite);
+        }
         filters.destination.fault = combined.fault;
         if let Some(retry) = combined.retry {
             retry.replace_in(&mut filters.destination);

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planned;
 use super::gateway::PlannedGateway;
+use super::route::{Attachment, Route};
+use crate::cluster::Cluster;
 use crate::config::resources::source;
 use crate::kubernetes::resource::{GATEWAY, INGRESS};
 use crate::kubernetes::{Key, Resource};
@@ -22,7 +24,7 @@ pub(crate) struct Entrance {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Fidelity {
     Exact,
-    /// The requests are served, with these differences.
+    /// The requests are served, with these differences in what clients and applications see.
     Narrower(Vec<String>),
     /// Some or all requests fail, for these reasons.
     Closed(Vec<String>),
@@ -64,6 +66,28 @@ impl Planned {
         entrances
     }
 
+    /// The routes that name a Gateway which does not exist.
+    pub(crate) fn orphans(&self, cluster: &Cluster) -> Vec<Entrance> {
+        let is_known =
+            |key: &Key| cluster.gateways.contains_key(key) || self.gateways.iter().any(|own| own.key() == *key);
+
+        let mut orphans = Vec::new();
+        for route in &self.routes {
+            let parents = route.parent_references().filter(|(_, parent, _)| parent.is(&GATEWAY));
+            for gateway in BTreeSet::from_iter(parents.map(|(_, parent, _)| parent.key).filter(|key| !is_known(key))) {
+                let fidelity = Fidelity::Closed(vec!["this Gateway does not exist: correct parentRefs".to_owned()]);
+                let key = route.object.key();
+                orphans.push(Entrance { resource: route.resource, key, gateway, called: BTreeSet::new(), fidelity });
+            }
+        }
+        orphans
+    }
+
+    /// The TrafficPolicies that restrict nothing because their Gateway is missing, each with the reason.
+    pub(crate) fn policies_without_target(&self) -> Vec<(Key, String)> {
+        self.traffic_policies.without_target(&self.gateways)
+    }
+
     fn routes_of(&self, gateway: &PlannedGateway, refused: &BTreeMap<String, String>) -> Vec<Entrance> {
         let mut entrances = Vec::new();
         for route in &self.routes {
@@ -76,10 +100,7 @@ impl Planned {
 
             let mut faults = BTreeSet::from_iter(faults_of_all(gateway, refused));
             if gateway.refusal.is_none() {
-                for attachment in &attachments {
-                    let all = [&attachment.refusal, &attachment.unresolved, &attachment.invalid_rule];
-                    faults.extend(all.into_iter().flatten().map(|fault| fault.message.clone()));
-                }
+                faults.extend(attachments.iter().flat_map(|attachment| faults_of_route(route, attachment)));
             }
 
             let called = attachments.iter().flat_map(|attachment| &attachment.called).chain(&gateway.called);
@@ -92,6 +113,21 @@ impl Planned {
             });
         }
         entrances
+    }
+}
+
+fn faults_of_route(route: &Route, attachment: &Attachment) -> Vec<String> {
+    let reported = [&attachment.refusal, &attachment.unresolved, &attachment.invalid_rule];
+    let faults = Vec::from_iter(reported.into_iter().flatten().map(|fault| fault.message.clone()));
+    if !faults.is_empty() || !route.is_http() {
+        return faults;
+    }
+
+    // The Gateway API has no condition for these, because they can be intended.
+    match attachment.rule_without_backend {
+        Some(position) => vec![format!("rules[{position}] has no backend, so its requests fail")],
+        None if !attachment.has_open_rule => vec!["the sourceRanges of its rules refuse all clients".to_owned()],
+        None => Vec::new(),
     }
 }
 

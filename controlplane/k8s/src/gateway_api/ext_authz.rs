@@ -1,5 +1,7 @@
 //! `extAuthz` of a TrafficPolicy: an authorization service for the rules of routes, or for some requests of a whole Gateway.
 
+use std::collections::BTreeSet;
+
 use serde::Deserialize;
 use weft_model::config_entry::{RouteAuthorization, RouteHeader, RouteHttpMatch};
 use weft_model::{Faults, GoDuration};
@@ -34,7 +36,7 @@ pub(super) struct ExtAuthz {
     pub(super) rules: Vec<Rule>,
 }
 
-#[derive(Clone, Default, Deserialize)]
+#[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Backend {
     name: String,
@@ -120,6 +122,24 @@ impl ExtAuthz {
                 faults.add(format!("{place}.rules[{position}]"), why);
             }
         }
+    }
+
+    /// Whether a request may need two different checks, of which it would get only one.
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
+        let is_same_check = self.backend_ref == other.backend_ref
+            && self.grpc == other.grpc
+            && self.settings(String::new()) == other.settings(String::new());
+        let shares_host = self.hosts().zip(other.hosts()).is_none_or(|(own, others)| !own.is_disjoint(&others));
+        !is_same_check && shares_host
+    }
+
+    /// The hosts of all checked requests; `None` unless each rule lists them without wildcards.
+    fn hosts(&self) -> Option<BTreeSet<String>> {
+        let is_listed =
+            |rule: &Rule| !rule.hosts.is_empty() && !rule.hosts.iter().any(|host| host.contains(['*', ':']));
+        let names =
+            self.rules.iter().flat_map(|rule| &rule.hosts).map(|host| host.trim_end_matches('.').to_lowercase());
+        (!self.rules.is_empty() && self.rules.iter().all(is_listed)).then(|| names.collect())
     }
 
     pub(super) fn callee(&self) -> Callee {

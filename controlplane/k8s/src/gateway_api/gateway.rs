@@ -478,7 +478,7 @@ pub(super) fn stored_size(compiled: &[Compiled]) -> usize {
 
     let mut ordered = Vec::from_iter(compiled);
     ordered.sort_by_key(|route| route.precedence);
-    ordered.dedup_by(|one, other| one.admission == other.admission);
+    ordered.dedup_by(|route, previous| route.admission == previous.admission);
     for admission in ordered.iter().map(|route| &route.admission).filter(|admission| !admission.is_open()) {
         let settings = (admission.sources.ranges(), &admission.ext_authz, &admission.rate_limit);
         bytes += RESTRICTED_BYTES + stored_bytes(&settings);

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 /// The place of a host name among those that match a request: the smaller one comes first.
-pub(super) type Specificity = Reverse<(bool, usize)>;
+pub(crate) type Specificity = Reverse<(bool, usize)>;
 
-pub(super) fn specificity(hostname: &str) -> Specificity {
+pub(crate) fn specificity(hostname: &str) -> Specificity {
     Reverse((!hostname.is_empty() && !hostname.starts_with('*'), hostname.len()))
 }
 
@@ -15,6 +15,6 @@ pub(crate) fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> 
 }
 
 /// Whether `wide` stands for all hosts of `narrow`.
-pub(super) fn covers(wide: &str, narrow: &str) -> bool {
+pub(crate) fn covers(wide: &str, narrow: &str) -> bool {
     wide.is_empty() || wide == narrow || wide.strip_prefix('*').is_some_and(|domain| narrow.ends_with(domain))
 }

@@ -14,12 +14,12 @@ use super::{Reference, may_refer};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
 use crate::config::kinds;
+use crate::kubernetes::Key;
 use crate::kubernetes::api::{
-    FromNamespaces, Gateway, ListenerProtocol, ListenerSpec, ObjectRef, RouteKind, RouteNamespaces, TlsMode,
-    ValidationMode,
+    FromNamespaces, Gateway, ListenerProtocol, ListenerSpec, ListenerTls, ObjectRef, RouteKind, RouteNamespaces,
+    TlsMode, ValidationMode,
 };
 use crate::kubernetes::resource::{GATEWAY, GATEWAY_API, GRPC_ROUTE, HTTP_ROUTE, SECRET, TCP_ROUTE, TLS_ROUTE};
-use crate::kubernetes::{Key, Labels};
 use crate::pod::{ADMIN_PORT, READY_PORT};
 use crate::settings::Settings;
 
@@ -115,14 +115,15 @@ impl Listener {
 
         let (client_roots, unresolved_ca) = match Validation::of_clients(gateway, given) {
             None => {
-                (given.tls.client_ca.as_ref().map_or(Ok(String::new()), |key| certificates.ca_of_secret(key)), None)
+                let roots = given.tls.client_ca.as_ref().map(|ca| certificates.ca_of_secret(&ca.secret));
+                (roots.unwrap_or(Ok(String::new())), None)
             }
             Some(validation) if matches!(validation.mode, None | Some(ValidationMode::AllowValidOnly)) => {
                 validation.resolve(cluster, certificates)
             }
             Some(_) => (Err(Fault::new("UnsupportedValue", "spec.tls.frontend needs the mode AllowValidOnly")), None),
         };
-        let terms = client_roots.and_then(|roots| terms(&given.tls.options, roots, terminates_tls));
+        let terms = client_roots.and_then(|roots| terms(&given.tls, roots, terminates_tls));
         let (kinds, unsupported_kind) = allowed_kinds(given);
 
         Self {
@@ -183,11 +184,11 @@ impl Listener {
 }
 
 /// Reads `tls.options`. Those of other implementations are ignored.
-fn terms(options: &Labels, client_roots: String, terminates_tls: bool) -> Result<ApiGatewayTls, Fault> {
+fn terms(tls: &ListenerTls, client_roots: String, terminates_tls: bool) -> Result<ApiGatewayTls, Fault> {
     let unsupported = |why: String| Fault::new("UnsupportedValue", format!("tls.options: {why}"));
 
     let mut terms = ApiGatewayTls::default();
-    for (key, value) in options.iter().filter(|(key, _)| key.starts_with("weft.internal/")) {
+    for (key, value) in tls.options.iter().filter(|(key, _)| key.starts_with("weft.internal/")) {
         match key.as_str() {
             _ if !terminates_tls => return Err(unsupported(format!("{key} needs a listener that terminates TLS"))),
             MIN_VERSION_OPTION => terms.min_version.clone_from(value),
@@ -202,7 +203,8 @@ fn terms(options: &Labels, client_roots: String, terminates_tls: bool) -> Result
         let tls = ApiGatewayTls { certificates, ..terms.clone() };
         check_gateway(|gateway| gateway.listeners[0].tls = tls).map_err(unsupported)?;
     }
-    Ok(ApiGatewayTls { client_ca_certificates: client_roots, ..terms })
+    let client_verify_depth = tls.client_ca.as_ref().map_or(0, |ca| ca.verify_depth);
+    Ok(ApiGatewayTls { client_ca_certificates: client_roots, client_verify_depth, ..terms })
 }
 
 /// The kinds of routes for the protocol of a listener; none if weft does not support the protocol.

@@ -35,6 +35,10 @@ pub(super) struct Attachment {
     pub(super) unresolved: Option<Fault>,
     /// Why one of several rules has no effect.
     pub(super) invalid_rule: Option<Fault>,
+    /// The position of the first rule that admits requests, but has no backend for them.
+    pub(super) rule_without_backend: Option<usize>,
+    /// Whether the address lists of any rule admit a client.
+    pub(super) has_open_rule: bool,
     /// The services with sidecars that the parent calls for the route.
     pub(super) called: std::collections::BTreeSet<String>,
 }

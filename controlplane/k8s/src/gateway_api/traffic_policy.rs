@@ -7,7 +7,8 @@ use std::sync::Arc;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use weft_model::config_entry::{
-    ApiGatewayPolicy, ClientRateLimit, Kind, RouteBackOff, RouteDestination, RouteFault, SourceRanges, SourceRule,
+    ApiGatewayPolicy, ClientRateLimit, Kind, RouteBackOff, RouteDestination, RouteFault, RouteRegexRewrite,
+    SourceRanges, SourceRule,
 };
 use weft_model::decode::{self, Flavor};
 use weft_model::intention::JwtRequirement;
@@ -26,6 +27,8 @@ use crate::kubernetes::resource::{GATEWAY, TRAFFIC_POLICY};
 use crate::kubernetes::{Key, Object};
 use crate::lenient;
 use crate::settings::Settings;
+
+const SEPARATE_HOSTS: &str = "keep one, or list different hosts in their rules";
 
 /// The fields of `retry`, which are those of a route's destination. Each replaces what the rule itself says.
 #[derive(Clone, Default, Deserialize)]
@@ -46,6 +49,7 @@ pub(super) struct Retry {
 #[serde(default, rename_all = "PascalCase")]
 struct Spec {
     fault: Option<RouteFault>,
+    regex_rewrite: Option<RouteRegexRewrite>,
     source_ranges: Option<SourceRanges>,
     #[serde(rename = "JWT")]
     jwt: Option<JwtRequirement>,
@@ -77,6 +81,7 @@ struct Policy {
 pub(super) struct Combined {
     pub(super) fault: Option<RouteFault>,
     pub(super) retry: Option<Retry>,
+    pub(super) regex_rewrite: Option<RouteRegexRewrite>,
     pub(super) ext_authz: Vec<ExtAuthz>,
     pub(super) rate_limit: Option<ClientRateLimit>,
     pub(super) sources: SourceRule,
@@ -113,14 +118,24 @@ fn read(object: &Object) -> Result<Spec, String> {
     if let Some(ranges) = &spec.source_ranges {
         ranges.validate("spec.sourceRanges", &mut faults);
     }
-    if let Some(fault) = &spec.fault {
-        fault.validate("spec.fault", &mut faults);
-        if !target_refs.is_empty() {
-            faults.add("spec.fault", "applies to the rules of routes, and cannot be combined with targetRefs");
+    let of_rules = [
+        ("fault", spec.fault.is_some()),
+        ("retry", spec.retry.is_some()),
+        ("regexRewrite", spec.regex_rewrite.is_some()),
+        ("rateLimit", spec.rate_limit.is_some()),
+    ];
+    for (field, is_set) in of_rules {
+        if is_set && !target_refs.is_empty() {
+            faults
+                .add(format!("spec.{field}"), "applies to the rules of routes, and cannot be combined with targetRefs");
         }
     }
-    if retry.is_some() && !target_refs.is_empty() {
-        faults.add("spec.retry", "applies to the rules of routes, and cannot be combined with targetRefs");
+
+    if let Some(fault) = &spec.fault {
+        fault.validate("spec.fault", &mut faults);
+    }
+    if let Some(rewrite) = &spec.regex_rewrite {
+        rewrite.validate("spec.regexRewrite", &mut faults);
     }
     if let Some(ext_authz) = &spec.ext_authz {
         ext_authz.validate("spec.extAuthz", !target_refs.is_empty(), &mut faults);
@@ -129,9 +144,6 @@ fn read(object: &Object) -> Result<Spec, String> {
         limit.validate("spec.rateLimit", &mut faults);
         limit.name =
             format!("{}/{}", object.namespace(), if limit.name.is_empty() { object.name() } else { &limit.name });
-        if !target_refs.is_empty() {
-            faults.add("spec.rateLimit", "applies to the rules of routes, and cannot be combined with targetRefs");
-        }
     }
     if spec.grpc_web && target_refs.is_empty() {
         faults.add("spec.grpcWeb", "needs a Gateway in targetRefs");
@@ -146,10 +158,9 @@ fn read(object: &Object) -> Result<Spec, String> {
     }
 
     // The API server drops a misspelled field.
-    let restricts =
-        spec.source_ranges.is_some() || spec.jwt.is_some() || spec.ext_authz.is_some() || spec.rate_limit.is_some();
-    if spec.fault.is_none() && retry.is_none() && !restricts && object.spec.get("grpcWeb").is_none() {
-        faults.add("spec", "needs fault, retry, sourceRanges, jwt, extAuthz, rateLimit or grpcWeb");
+    let restricts = spec.source_ranges.is_some() || spec.jwt.is_some() || spec.ext_authz.is_some();
+    if !restricts && of_rules.iter().all(|(_, is_set)| !is_set) && object.spec.get("grpcWeb").is_none() {
+        faults.add("spec", "needs fault, retry, regexRewrite, sourceRanges, jwt, extAuthz, rateLimit or grpcWeb");
     }
     faults.into_result().map(|()| spec).map_err(in_one_line)
 }
@@ -246,10 +257,16 @@ impl TrafficPolicies {
             if spec.rate_limit.is_some() && combined.rate_limit.is_some() {
                 return Err(format!("the TrafficPolicy {key} and another one both have rateLimit: keep one"));
             }
+            if let Some(settings) = &spec.ext_authz
+                && combined.ext_authz.iter().any(|other| other.conflicts_with(settings))
+            {
+                return Err(format!("the TrafficPolicy {key} and another one both have extAuthz: {SEPARATE_HOSTS}"));
+            }
             combined.rate_limit = combined.rate_limit.or_else(|| spec.rate_limit.clone());
             combined.ext_authz.extend(spec.ext_authz.clone());
             combined.jwt = combined.jwt.or_else(|| spec.jwt.clone());
             combined.fault = combined.fault.or_else(|| spec.fault.clone());
+            combined.regex_rewrite = combined.regex_rewrite.or_else(|| spec.regex_rewrite.clone());
             combined.retry = combined.retry.or_else(|| spec.retry.clone());
             combined.has_grpc_web |= spec.grpc_web;
             lists.extend(spec.source_ranges.clone());
@@ -274,25 +291,41 @@ impl TrafficPolicies {
         self.0.values().map(update).collect()
     }
 
-    /// The fault of a policy whose `jwt` is not the only one of a Gateway.
-    fn conflict(&self, policy: &Policy) -> Option<Fault> {
-        if !policy.has_jwt() {
-            return None;
-        }
+    /// The policies that target a Gateway which weft does not serve, each with the reason.
+    pub(super) fn without_target(&self, gateways: &[PlannedGateway]) -> Vec<(Key, String)> {
+        self.0.iter().filter_map(|(key, policy)| Some((key.clone(), policy.missing_target(gateways)?))).collect()
+    }
 
+    /// The fault of a policy that another one of its Gateway contradicts.
+    fn conflict(&self, policy: &Policy) -> Option<Fault> {
         let own = policy.object.key();
-        self.0.iter().filter(|(key, other)| **key != own && other.has_jwt()).find_map(|(key, other)| {
+        self.0.iter().filter(|(key, _)| **key != own).find_map(|(key, other)| {
             let gateway = policy.gateways.iter().find(|gateway| other.gateways.contains(gateway))?;
-            let why =
-                format!("{gateway} refuses all clients, because the TrafficPolicy {key} also has jwt: merge them");
+            let field = policy.conflict(other)?;
+            let why = format!("{gateway} refuses all clients, because the TrafficPolicy {key} also has {field}");
             Some(Fault::new("Conflicted", why))
         })
     }
 }
 
 impl Policy {
-    fn has_jwt(&self) -> bool {
-        self.spec.as_ref().is_ok_and(|spec| spec.jwt.is_some())
+    /// The field that two policies of one Gateway cannot both have, with the remedy.
+    fn conflict(&self, other: &Self) -> Option<String> {
+        let own = self.spec.as_ref().ok()?;
+        let other = other.spec.as_ref().ok()?;
+        if own.jwt.is_some() && other.jwt.is_some() {
+            return Some("jwt: merge them".to_owned());
+        }
+        if own.rate_limit.is_some() && other.rate_limit.is_some() {
+            return Some("rateLimit: keep one".to_owned());
+        }
+        own.ext_authz.as_ref()?.conflicts_with(other.ext_authz.as_ref()?).then(|| format!("extAuthz: {SEPARATE_HOSTS}"))
+    }
+
+    fn missing_target(&self, gateways: &[PlannedGateway]) -> Option<String> {
+        let is_served = |key: &Key| gateways.iter().any(|gateway| gateway.key() == *key && gateway.refusal.is_none());
+        let missing = self.gateways.iter().find(|key| !is_served(key))?;
+        Some(format!("{missing} is not an accepted Gateway of weft"))
     }
 
     /// Why the policy is not in effect.
@@ -301,9 +334,8 @@ impl Policy {
             return Some(Fault::new("Invalid", why));
         }
 
-        let is_served = |key: &Key| gateways.iter().any(|gateway| gateway.key() == *key && gateway.refusal.is_none());
-        if let Some(key) = self.gateways.iter().find(|key| !is_served(key)) {
-            return Some(Fault::new("TargetNotFound", format!("{key} is not an accepted Gateway of weft")));
+        if let Some(why) = self.missing_target(gateways) {
+            return Some(Fault::new("TargetNotFound", why));
         }
         if self.used_by.is_empty() {
             return Some(Fault::new(

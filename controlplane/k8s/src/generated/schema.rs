@@ -62,6 +62,7 @@ pub(super) fn of_traffic_policy() -> Value {
             "targetRefs": {"type": "array", "maxItems": 16, "items": target, "description": "Gateways in this namespace."},
             "fault": structural(&SCHEMAS["RouteFault"]),
             "retry": retry,
+            "regexRewrite": structural(&SCHEMAS["RouteRegexRewrite"]),
             "sourceRanges": structural(&SCHEMAS["SourceRanges"]),
             "jwt": structural(&SCHEMAS["JwtRequirement"]),
             "extAuthz": of_ext_authz(),

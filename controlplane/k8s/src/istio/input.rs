@@ -342,7 +342,7 @@ fn in_order(objects: Vec<Value>, options: &Options) -> Result<Vec<Value>, Conver
         if text(&document["metadata"]["namespace"]).is_empty() && document["kind"] != "Namespace" {
             document["metadata"]["namespace"] = options.namespace.as_str().into();
         }
-        fill_empty_values(&mut document["metadata"]);
+        lenient::fill_empty_values(&mut document["metadata"]);
         by_name.insert(format!("{} {}", group(&document), title(&document)), document);
     }
 
@@ -353,16 +353,6 @@ fn in_order(objects: Vec<Value>, options: &Options) -> Result<Vec<Value>, Conver
         by_age.insert(format!("{age} {name}"), document);
     }
     Ok(by_age.into_values().collect())
-}
-
-/// Kubernetes takes a label or an annotation without a value, as charts render them, for an empty text.
-fn fill_empty_values(metadata: &mut Value) {
-    for field in ["labels", "annotations"] {
-        let Some(Value::Object(pairs)) = metadata.get_mut(field) else { continue };
-        for value in pairs.values_mut().filter(|value| value.is_null()) {
-            *value = "".into();
-        }
-    }
 }
 
 fn title(document: &Value) -> String {

@@ -6,6 +6,7 @@
 
 mod catalog;
 mod fetch;
+mod ingresses;
 mod proposal;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use std::fmt;
 
 use serde_json::Value;
 use weft_mesh::authz;
-use weft_model::config_entry::{ConfigEntry, ServiceIntentions};
+use weft_model::config_entry::{ConfigEntry, EnvoyExtension, ExtensionSettings, ServiceDefaults, ServiceIntentions};
 use weft_model::intention::DefaultPolicy;
 use weft_model::names::WILDCARD;
 use weft_model::names::namespace::{ALL, join, split};
@@ -33,7 +34,7 @@ use crate::endpoints::Pods;
 use crate::gateway_api::Certificates;
 use crate::gateway_api::entrances::{Entrance, Fidelity};
 use crate::http::Error;
-use crate::kubernetes::resource::GATEWAY;
+use crate::kubernetes::resource::{GATEWAY, INGRESS, TRAFFIC_POLICY};
 use crate::settings::Settings;
 
 /// What happens to the calls of one entrance or workload.
@@ -62,7 +63,10 @@ pub enum Outcome {
 /// # Errors
 /// An object has invalid metadata.
 pub fn without_cluster(objects: Vec<Value>, namespace: &str, weft_namespace: &str) -> Result<Vec<Prediction>, Error> {
-    let proposal = Proposal::new(default_settings(weft_namespace)?, Vec::new(), objects, namespace)?;
+    let mut settings = default_settings(weft_namespace)?;
+    settings.gateways.ingress.get_or_insert_default();
+
+    let proposal = Proposal::new(settings, Vec::new(), objects, namespace)?;
     Ok(proposal.predict(&proposal.given_certificates()?))
 }
 
@@ -84,14 +88,35 @@ impl Proposal {
             catalog.extend(own.instances.iter().filter_map(|instance| instance.operations(true)).flatten());
         });
 
-        let plan = Plan::new(settings, cluster, &pods.groups, certificates, Entries::none());
+        let refused = BTreeMap::new();
+        let plan = Plan::new(settings, cluster, &pods.groups, certificates, Entries::new(&self.stored, &refused));
         let servers = Servers::after(settings, &plan.entries, catalog);
 
-        let entrances = plan.entrances(&servers.refused).into_iter().map(|entrance| {
+        let planned = plan.gateway_api();
+        let mut predictions = Vec::new();
+        for mut entrance in planned.entrances(&servers.refused).into_iter().chain(planned.orphans(cluster)) {
+            if entrance.resource == INGRESS && !self.serves_ingresses {
+                let why = "weft serves no Ingress: run \"weft k8s install --set ingress.enabled=true\"";
+                entrance.fidelity = Fidelity::Closed(vec![why.to_owned()]);
+            }
             let identity = cluster.service_name(settings, &entrance.gateway.namespace, &entrance.gateway.name);
-            servers.of_entrance(entrance, &identity.as_str().into())
-        });
-        entrances.chain(self.workloads.iter().map(|workload| servers.of_workload(workload))).collect()
+            let earlier = if entrance.resource == INGRESS { self.moved_last.get(&entrance.key) } else { None };
+
+            let mut prediction = servers.of_entrance(entrance, &identity.as_str().into());
+            if let Some(earlier) = earlier {
+                let names = Vec::from_iter(earlier.iter().map(ToString::to_string)).join(", ");
+                prediction.details.push(format!("move it after {names}, or its wildcard takes their hosts"));
+            }
+            predictions.push(prediction);
+        }
+
+        for (key, why) in planned.policies_without_target() {
+            let details = vec![format!("{why}, so the policy restricts nothing there: correct targetRefs")];
+            let kind = TRAFFIC_POLICY.kind.to_owned();
+            predictions.push(Prediction { outcome: Outcome::Open, kind, name: key.to_string(), details });
+        }
+        predictions.extend(self.workloads.iter().map(|workload| servers.of_workload(workload)));
+        predictions
     }
 }
 
@@ -190,6 +215,9 @@ impl<'a> Servers<'a> {
         }
         // No name in Kubernetes has an underscore.
         if authz::check(&view, &"any_namespace/any_service".into(), service, self.default_policy()) {
+            if view.service_defaults(service.as_str()).is_some_and(|defaults| needs_approval(&defaults)) {
+                return (Outcome::Works, Some("an authorization service decides about each call".to_owned()));
+            }
             return open("all services of the mesh");
         }
 
@@ -205,6 +233,16 @@ impl<'a> Servers<'a> {
             Some(format!("no resource allows a call to {service}: add its callers to its ServiceIntentions")),
         )
     }
+}
+
+/// Whether the calls to a service fail without the approval of an authorization service.
+fn needs_approval(defaults: &ServiceDefaults) -> bool {
+    let is_required_check = |extension: EnvoyExtension| {
+        let is_check = matches!(extension.settings, Some(ExtensionSettings::ExtAuthz(_)));
+        is_check && extension.is_required && !extension.is_outbound
+    };
+    let mut extensions = defaults.envoy_extensions.iter().filter_map(|item| EnvoyExtension::read(item).ok());
+    defaults.ext_authz.as_ref().is_some_and(|settings| !settings.fail_open) || extensions.any(is_required_check)
 }
 
 impl Outcome {

@@ -8,13 +8,15 @@ use serde_json::{Value, json};
 use weft_model::config_entry::InlineCertificate;
 use weft_model::settings::Release;
 
+use super::ingresses::host_records;
 use crate::cluster::Cluster;
+use crate::config::entries::Stored;
 use crate::config::kinds::GROUP;
 use crate::gateway_api::ingress::CHART_CLASS;
 use crate::gateway_api::{Certificates, needed_certificates};
 use crate::http::Error;
 use crate::kubernetes::api::{PodObject, PodSpec};
-use crate::kubernetes::resource::{GATEWAY_API, INGRESS, SECRET};
+use crate::kubernetes::resource::{GATEWAY_API, INGRESS, INGRESS_CLASS, SECRET};
 use crate::kubernetes::{Key, Object};
 use crate::lenient;
 use crate::names::{GATEWAY_CONTROLLER, GATEWAY_LABEL, INGRESS_CONTROLLER, INJECT_LABEL};
@@ -32,6 +34,11 @@ pub(crate) struct Proposal {
     pub(super) settings: Settings,
     pub(super) cluster: Cluster,
     pub(super) workloads: Vec<Workload>,
+    /// The entries that record which namespace has each host.
+    pub(super) stored: Stored,
+    pub(super) serves_ingresses: bool,
+    /// The Ingresses whose wildcards would take the hosts of others if they moved first, each with those others.
+    pub(super) moved_last: BTreeMap<Key, Vec<Key>>,
     /// The Secrets and ConfigMaps among the objects, by their kinds.
     data: BTreeMap<(String, Key), Object>,
 }
@@ -69,6 +76,8 @@ impl Proposal {
         proposed: Vec<Value>,
         namespace: &str,
     ) -> Result<Self, Error> {
+        let serves_ingresses = settings.gateways.ingress.is_some();
+        let stored = host_records(&settings, &existing_ingresses(&existing)?, &Stored::new());
         if proposed.iter().any(|document| document["kind"] == INGRESS.kind) {
             settings.gateways.ingress.get_or_insert_default();
         }
@@ -84,7 +93,15 @@ impl Proposal {
             objects.insert(key, object);
         }
 
-        let mut proposal = Self { settings, cluster: Cluster::default(), workloads: Vec::new(), data: BTreeMap::new() };
+        let mut proposal = Self {
+            settings,
+            cluster: Cluster::default(),
+            workloads: Vec::new(),
+            stored,
+            serves_ingresses,
+            moved_last: BTreeMap::new(),
+            data: BTreeMap::new(),
+        };
         let mut templates = Vec::new();
         for ((kind, key), object) in objects {
             proposal.add_namespace(&key.namespace)?;
@@ -133,19 +150,6 @@ impl Proposal {
         Ok(())
     }
 
-    fn move_ingresses(&mut self) {
-        let classes = &self.cluster.ingress_classes;
-        let is_own = |name: &str| {
-            classes.get(&Key::new("", name)).is_some_and(|class| class.spec.controller == INGRESS_CONTROLLER)
-        };
-
-        let others = self.cluster.ingresses.iter().filter(|(_, ingress)| !ingress.ingress_class().is_some_and(is_own));
-        let moved: Vec<_> = others.map(|(key, ingress)| (key.clone(), ingress.with_class(CHART_CLASS))).collect();
-        for (key, ingress) in moved {
-            self.cluster.ingresses.insert(key, Arc::new(ingress));
-        }
-    }
-
     /// Passes a pod through the injector, and adds it to the cluster if it gets a proxy.
     fn start(&mut self, kind: String, key: Key, pod: Object) {
         let settings = &self.settings;
@@ -174,6 +178,16 @@ impl Proposal {
         };
         self.workloads.push(Workload { kind, key, injected });
     }
+}
+
+fn existing_ingresses(existing: &[Value]) -> Result<Cluster, Error> {
+    let mut cluster = Cluster::default();
+    let kinds = [INGRESS.kind, INGRESS_CLASS.kind];
+    for document in existing.iter().filter(|document| kinds.iter().any(|kind| document["kind"] == *kind)) {
+        let (kind, object) = as_created(document.clone(), "", 0)?;
+        cluster.add(&kind, object);
+    }
+    Ok(cluster)
 }
 
 fn service_of(pod: &PodObject, around: Surroundings<'_>, cluster: &Cluster) -> Result<Injected, String> {
@@ -222,6 +236,7 @@ fn as_created(mut document: Value, namespace: &str, position: u32) -> Result<(St
     let kind = document["kind"].as_str().unwrap_or_default().to_owned();
     let metadata = &mut document["metadata"];
     let name = metadata["name"].clone();
+    lenient::fill_empty_values(metadata);
 
     if CLUSTER_KINDS.contains(&kind.as_str()) {
         metadata["namespace"] = Value::Null;

@@ -222,7 +222,7 @@ objects:
 status:
   "rewritten": ''
   "login": 'requests get status 500: the annotation nginx.ingress.kubernetes.io/auth-type is not supported: remove it if the application can do without it'
-  "open": 'all requests for the host "b.test" get status 500: the Ingress shop/certified may restrict the whole host'
+  "open": 'all requests for the host "b.test" get status 500: the Ingress shop/certified may restrict the whole host: the annotation nginx.ingress.kubernetes.io/auth-tls-match-cn is not supported: remove it if the application can do without it'
 requests:
   "GET a.test/x": 'web /new/x'
   "GET a.test/admin": 403
@@ -302,7 +302,7 @@ entries:
   - {Kind: service-defaults, Name: k8s_dc1_weft_host-d1b4a3e9d3450e17b0e3d975, Meta: {weft-k8s-cluster: k8s_dc1, weft-k8s-source: the Ingresses of other}}
 status:
   "first": ''
-  "below": 'the host "x.b.test" is not served: it belongs to the namespace shop: move the Ingress there, or use HTTPRoutes'
+  "below": 'the host "x.b.test" is not served: it belongs to the namespace shop: move the Ingress there, or remove that wildcard until this host is served'
 requests:
   "GET a.test/x": 'web'
   "GET x.b.test/": 'web'

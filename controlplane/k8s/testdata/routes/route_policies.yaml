@@ -157,7 +157,7 @@ objects:
   - kind: Ingress
     name: foreign
     annotations:
-      nginx.ingress.kubernetes.io/auth-tls-secret: "other/clients"
+      nginx.ingress.kubernetes.io/auth-tls-secret: "other/../clients"
     spec:
       ingressClassName: weft
       tls: [{secretName: site}]
@@ -269,3 +269,178 @@ requests:
   DELETE b.test/: web after cart gRPC
   GET b.test:443/ sni=b.test: web TLSv1_3
   GET b.test:443/: 421
+---
+name: auth-url reaches no restricted path of another namespace
+objects:
+  - {kind: Namespace, name: /weft}
+  - {kind: IngressClass, name: /weft, spec: {controller: weft.internal/ingress-controller}}
+  - kind: Ingress
+    name: other/site
+    spec:
+      ingressClassName: weft
+      rules: [{host: "far.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: far, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: other/admin
+    annotations:
+      nginx.ingress.kubernetes.io/allowlist-source-range: "10.0.0.0/8"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "far.test", http: {paths: [{path: "/admin", pathType: Prefix, backend: {service: {name: far, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: other/staff
+    annotations:
+      nginx.ingress.kubernetes.io/auth-tls-secret: "shop/clients"
+    spec:
+      ingressClassName: weft
+      tls: [{secretName: site}]
+      rules: [{host: "staff.test", http: {paths: [{path: "/staff", pathType: Prefix, backend: {service: {name: far, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: other/sibling
+    spec:
+      ingressClassName: weft
+      tls: [{secretName: site}]
+      rules: [{host: "staff.test", http: {paths: [{path: "/open", pathType: Prefix, backend: {service: {name: far, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app0
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "http://far.other.svc/open"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a0.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app1
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "http://far.other.svc/admin"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a1.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app2
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "http://far.other.svc/ADMIN.php"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a2.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app3
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "http://far.other.svc/x/../admin"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a3.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app4
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "https://far.test/%61dmin"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a4.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app5
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "https://far.test$request_uri"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a5.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app6
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "https://staff.test/open"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a6.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: app7
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "http://cart.shop.svc$request_uri"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a7.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+requests:
+  GET a0.test/: web after far far.other.svc/open
+  GET a1.test/: 500
+  GET a2.test/: 500
+  GET a3.test/: 500
+  GET a4.test/: 500
+  GET a5.test/: 500
+  GET a6.test/: 500
+  GET a7.test/: web after cart cart.shop.svc{path}
+  GET staff.test:443/open sni=staff.test: far with a certificate
+---
+name: a rewrite-target that is a URL redirects
+objects:
+  - {kind: Namespace, name: /weft}
+  - {kind: IngressClass, name: /weft, spec: {controller: weft.internal/ingress-controller}}
+  - kind: Ingress
+    name: moved
+    annotations:
+      nginx.ingress.kubernetes.io/rewrite-target: "https://new.test/v2/$1$2"
+      nginx.ingress.kubernetes.io/custom-http-errors: "418"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "a.test", http: {paths: [{path: "/(.*)", pathType: ImplementationSpecific, backend: {service: {name: gone, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: fixed
+    annotations:
+      nginx.ingress.kubernetes.io/rewrite-target: "https://new.test:8443/start?mode=auto"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "b.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: gone, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: ungrouped
+    annotations:
+      nginx.ingress.kubernetes.io/rewrite-target: "/$2"
+      nginx.ingress.kubernetes.io/upstream-vhost: "$host"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "c.test", http: {paths: [{path: "/app", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: variable
+    annotations:
+      nginx.ingress.kubernetes.io/rewrite-target: "https://new.test/$host"
+    spec:
+      ingressClassName: weft
+      rules: [{host: "d.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+status: {moved: "", fixed: "", ungrouped: ""}
+requests:
+  GET a.test/x: '302 https://new.test:0 regex /v2/\1'
+  GET b.test/x: 302 https://new.test:8443 Whole("/start?mode=auto")
+  GET c.test/app: web /
+  GET d.test/: 500
+---
+name: two authorization services for different hosts
+objects:
+  - {kind: Gateway, name: edge, spec: {listeners: [{name: http, port: 80, protocol: HTTP}]}}
+  - {kind: HTTPRoute, name: site, spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{name: web, port: 80}]}]}}
+  - kind: TrafficPolicy
+    name: first
+    spec:
+      targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]
+      extAuthz: {backendRef: {name: cart, port: 80}, path: /auth, rules: [{hosts: ["a.test"]}]}
+  - kind: TrafficPolicy
+    name: second
+    spec:
+      targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]
+      extAuthz: {backendRef: {name: mail, port: 80}, path: /auth, rules: [{hosts: ["b.test"]}]}
+status: {first: ok, second: ok}
+requests:
+  GET a.test/: web after cart {authority}/auth
+  GET b.test/: web after mail {authority}/auth
+---
+name: two authorization services for one request
+objects:
+  - {kind: Gateway, name: edge, spec: {listeners: [{name: http, port: 80, protocol: HTTP}]}}
+  - {kind: HTTPRoute, name: site, spec: {parentRefs: [{name: edge}], rules: [{backendRefs: [{name: web, port: 80}]}]}}
+  - kind: TrafficPolicy
+    name: first
+    spec:
+      targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]
+      extAuthz: {backendRef: {name: cart, port: 80}, path: /auth, rules: [{hosts: ["*.test"]}]}
+  - kind: TrafficPolicy
+    name: second
+    spec:
+      targetRefs: [{group: gateway.networking.k8s.io, kind: Gateway, name: edge}]
+      extAuthz: {backendRef: {name: mail, port: 80}, path: /auth, rules: [{hosts: ["b.test"]}]}
+status: {first: Synced=Conflicted, second: Synced=Conflicted}
+requests:
+  GET b.test/: 403

@@ -1328,6 +1328,16 @@ spec:
                         pathPrefix:
                           type: string
                           description: Replaces the matched prefix of the path.
+                        regexRewrite:
+                          type: object
+                          properties:
+                            pattern:
+                              type: string
+                              description: The RE2 expression for the parts of the path to replace.
+                            substitution:
+                              type: string
+                              description: The new text, with `\1` for the first group.
+                          description: Changes the path by a regular expression.
                         stripQuery:
                           type: boolean
                           description: Removes the query.
@@ -3801,6 +3811,16 @@ spec:
                         x-kubernetes-preserve-unknown-fields: true
                         description: The longest pause between retries; by default ten times `Base`.
                     description: "The pause before a retry: random, and longer with each retry."
+              regexRewrite:
+                type: object
+                properties:
+                  pattern:
+                    type: string
+                    description: The RE2 expression for the parts of the path to replace.
+                  substitution:
+                    type: string
+                    description: The new text, with `\1` for the first group.
+                description: Replaces each match of a regular expression in the path.
               sourceRanges:
                 type: object
                 properties:

@@ -78,7 +78,7 @@ impl Check {
         };
 
         let mut predictions = Vec::new();
-        if !self.pre && !has_failed(&lines) {
+        if !self.pre && !has_failed(&lines) && matches!(self.format.format, Format::Pretty) {
             match prediction::in_cluster(&kubernetes, non_empty(&self.namespace), Vec::new(), DEFAULT).await {
                 Ok(found) => predictions = found,
                 Err(error) => tell!("There are no predictions: {}", printable(&error.to_string())),

@@ -5,9 +5,11 @@ use weft_model::GoDuration;
 use weft_model::config_entry::{ClientRateLimit, RouteCors, RouteRedirect, SourceRanges, SourceRule};
 
 use super::auth_url::AuthUrl;
-use super::features::{self, Clients, HostTls};
+use super::features;
+use super::host_tls::{self, Clients, HostTls};
 use super::nginx::{self, Support};
-use super::values::{Invalid, NGINX, Values, list, literal, seconds, size, substitution, switch};
+use super::redirects::{self, RewriteTarget};
+use super::values::{Invalid, NGINX, Values, list, literal, seconds, size, switch};
 use crate::gateway_api::rule::Connection;
 use crate::gateway_api::traffic_policy::check_ranges;
 use crate::kubernetes::api::Ingress;
@@ -48,8 +50,7 @@ pub(super) struct Options {
     /// Whether plain requests are redirected even if the host has no TLS here.
     pub(super) forces_https: bool,
     pub(super) uses_regex: bool,
-    /// The new path, in which `\1` stands for the first group of the old one.
-    pub(super) rewrite: Option<String>,
+    pub(super) rewrite: Option<RewriteTarget>,
     pub(super) app_root: Option<String>,
     pub(super) upstream_host: Option<String>,
     pub(super) forwarded_prefix: Option<String>,
@@ -113,9 +114,9 @@ impl Options {
         let mut differences = Vec::new();
         self.auth_url = noting(AuthUrl::read(values), &mut faults);
         self.rate_limit = noting(features::rate_limit(values), &mut faults);
-        self.redirect = noting(features::redirect(values), &mut faults);
+        self.redirect = noting(redirects::redirect(values), &mut faults);
 
-        let host_tls = features::host_tls(values, &mut differences);
+        let host_tls = host_tls::read(values, &mut differences);
         self.closes_hosts |= host_tls.is_err();
         self.host_tls = noting(host_tls, &mut faults);
 
@@ -138,9 +139,10 @@ impl Options {
             "use-regex" => self.uses_regex |= switch(value)?,
             "rewrite-target" => {
                 self.uses_regex = true;
-                self.rewrite = Some(substitution(value)?);
+                self.rewrite = Some(RewriteTarget::parse(value)?);
             }
             "app-root" => self.app_root = Some(literal(value)?),
+            "upstream-vhost" if ["$host", "$http_host", "$best_http_host"].contains(&value) => {}
             "upstream-vhost" => self.upstream_host = Some(literal(value)?),
             "x-forwarded-prefix" => self.forwarded_prefix = Some(literal(value)?),
             "backend-protocol" => {
@@ -208,8 +210,12 @@ impl Options {
     /// Whether the Ingress refuses any requests.
     pub(super) fn restricts(&self) -> bool {
         let has_policy = self.auth_url.is_some() || self.rate_limit.is_some();
-        let needs_certificate = matches!(self.host_tls.clients, Clients::Verified { .. });
-        has_policy || needs_certificate || !self.faults.is_empty() || !self.sources().is_open()
+        has_policy || self.restricts_hosts() || !self.faults.is_empty() || !self.sources().is_open()
+    }
+
+    /// Whether it also refuses requests for the other Ingresses of its hosts.
+    pub(super) const fn restricts_hosts(&self) -> bool {
+        self.closes_hosts || matches!(self.host_tls.clients, Clients::Verified { .. })
     }
 
     pub(super) fn cors(&self, ingress: &Ingress) -> Option<RouteCors> {

@@ -3,12 +3,12 @@
 use weft_model::config_entry::RouteAuthorization;
 use weft_model::{Faults, GoDuration};
 
-use super::hosts::Hosts;
+use super::hosts::Class;
 use super::paths::{Path, Translated};
 use super::values::{Invalid, Url, Values, list, template, url};
 use crate::cluster::Cluster;
 use crate::kubernetes::Key;
-use crate::kubernetes::api::{IngressBackend, IngressPort};
+use crate::kubernetes::api::IngressPort;
 
 /// The default of nginx for the response of an upstream.
 const TIMEOUT: GoDuration = GoDuration::from_secs(60);
@@ -51,10 +51,11 @@ impl AuthUrl {
         values.read("auth-snippet", check_snippet)?;
 
         let parameter = values.text("auth-signin-redirect-param").unwrap_or("rd");
+        let has_slash = url.path.starts_with('/') || url.path.starts_with("{path}");
         let settings = RouteAuthorization {
             service: "service".to_owned(),
             timeout: TIMEOUT,
-            path: if url.path.starts_with('/') { url.path.clone() } else { format!("/{}", url.path) },
+            path: if has_slash { url.path.clone() } else { format!("/{}", url.path) },
             // nginx sends the host of the URL without its port.
             host: url.host.clone(),
             sign_in_url: values.read("auth-signin", |value| sign_in_url(value, parameter))?.unwrap_or_default(),
@@ -75,13 +76,14 @@ impl AuthUrl {
     pub(super) fn target(
         &self,
         cluster: &Cluster,
-        (all, hosts): (&[Translated<'_>], &Hosts<'_>),
-        (namespace, host): (&str, &str),
+        class: Class<'_>,
+        namespace: &str,
+        host: &str,
     ) -> Result<Target, String> {
         let path = self.settings.path.split('?').next().unwrap_or_default();
         if let Some(service) = self.service(cluster) {
             let number = self.url.port.unwrap_or(if self.url.is_https { 443 } else { 80 });
-            let is_public = all.iter().any(|other| publishes(cluster, other, (&service, number), path));
+            let is_public = is_public(cluster, class, &service, number, path);
             return Ok(Target {
                 caller: if is_public { &service.namespace } else { namespace }.to_owned(),
                 service,
@@ -98,15 +100,16 @@ impl AuthUrl {
                  use a URL such as http://NAME.NAMESPACE.svc.cluster.local:PORT{path}"
             )
         };
-        let ingresses = hosts.get(named).ok_or_else(unknown)?.ingresses.iter().map(|position| &all[*position]);
-        let paths = ingresses.flat_map(|other| other.paths.iter().map(move |candidate| (other, candidate)));
-        let serving = paths.filter(|(_, candidate)| candidate.host == named && candidate.may_cover(path));
+        let serving = paths_of(class, named).filter(|(_, candidate)| candidate.may_cover(path));
         let (other, found) = serving.min_by_key(|(_, candidate)| candidate.matching.precedence).ok_or_else(unknown)?;
 
-        if !found.is_plain() || other.options.restricts() {
+        // Only the host's own namespace may skip the restrictions that the host has as a whole.
+        let is_own = other.ingress.namespace() == namespace;
+        let is_restricted = if is_own { other.options.restricts() } else { open_path(class, named, path).is_none() };
+        if !found.is_plain() || is_restricted {
             let ingress = other.ingress.key();
             return Err(format!(
-                "auth-url leads to the Ingress {ingress}, which restricts, redirects or rewrites {path}"
+                "auth-url leads to the Ingress {ingress}, which may restrict, redirect or rewrite {path}"
             ));
         }
 
@@ -130,25 +133,40 @@ impl AuthUrl {
     }
 }
 
-/// Whether anybody can call a path at the port of a Service through this Ingress.
-fn publishes(cluster: &Cluster, ingress: &Translated<'_>, (service, port): (&Key, u16), path: &str) -> bool {
-    let port_name = cluster.service(service).map(|service| service.port_name(port));
-    let is_target = |backend: &IngressBackend| {
-        backend.service.as_ref().is_some_and(|named| {
-            let has_port =
-                named.port.number.map_or(Some(named.port.name.as_str()) == port_name, |number| number == port);
-            named.name == service.name && has_port
-        })
-    };
-    let leads_there = |candidate: &Path<'_>| {
-        candidate.is_plain() && candidate.may_cover(path) && candidate.backend.is_some_and(is_target)
-    };
+fn paths_of<'a>(class: Class<'a>, host: &'a str) -> impl Iterator<Item = (&'a Translated<'a>, &'a Path<'a>)> {
+    let positions = class.hosts.get(host).into_iter().flat_map(|found| &found.ingresses);
+    let ingresses = positions.map(move |position| &class.all[*position]);
+    let paths = ingresses.flat_map(|ingress| ingress.paths.iter().map(move |path| (ingress, path)));
+    paths.filter(move |(_, path)| path.host == host)
+}
 
-    let is_fixed = !path.contains(['{', '%']) && !path.contains("..");
-    is_fixed
-        && ingress.ingress.namespace() == service.namespace
-        && !ingress.options.restricts()
-        && ingress.paths.iter().any(leads_there)
+/// The path of an Ingress through which anybody can send a request for `path` to its backend, unchanged.
+fn open_path<'a>(class: Class<'a>, host: &'a str, path: &str) -> Option<&'a Path<'a>> {
+    // A check is not normalized, and a client chooses the values of its variables.
+    let is_ambiguous = path.contains(['{', '%', ';', '\\', '#']) || path.contains("/.") || path.contains("//");
+    let is_host_restricted = paths_of(class, host).any(|(ingress, _)| ingress.options.restricts_hosts());
+    if is_ambiguous || is_host_restricted {
+        return None;
+    }
+
+    let covering = paths_of(class, host).filter(|(_, candidate)| candidate.may_cover(path));
+    let (ingress, found) = covering.min_by_key(|(_, candidate)| candidate.matching.precedence)?;
+    let mut restricted = paths_of(class, host).filter(|(other, _)| other.options.restricts());
+    let is_overridden =
+        restricted.any(|(_, other)| other.may_resemble(path) && other.matching.precedence <= found.matching.precedence);
+    (found.is_plain() && !ingress.options.restricts() && !is_overridden).then_some(found)
+}
+
+/// Whether anybody can call a path at the port of a Service, through an Ingress of the Service's namespace.
+fn is_public(cluster: &Cluster, class: Class<'_>, service: &Key, port: u16, path: &str) -> bool {
+    let port_name = cluster.service(service).map(|service| service.port_name(port));
+    let hosts = class.hosts.iter().filter(|(_, host)| host.namespace == service.namespace);
+    let mut backends = hosts.filter_map(|(name, _)| open_path(class, name, path)?.backend?.service.as_ref());
+
+    backends.any(|named| {
+        let has_port = named.port.number.map_or(Some(named.port.name.as_str()) == port_name, |number| number == port);
+        named.name == service.name && has_port
+    })
 }
 
 /// As in ingress-nginx, the URL gets a parameter with that of the request, unless it has one.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::json;
 use weft_model::config_entry::Kind;
 
-use super::features::{Clients, HostTls};
+use super::host_tls::{Clients, HostTls};
 use super::paths::Translated;
 use crate::config::entries::Entries;
 use crate::gateway_api::hostnames::covers;
@@ -23,6 +23,13 @@ const FEW_HOSTS: usize = 5;
 
 /// The hosts by their names. The empty name stands for all other hosts.
 pub(super) type Hosts<'a> = BTreeMap<&'a str, Host<'a>>;
+
+/// The Ingresses of a class, from the oldest to the newest, and their hosts.
+#[derive(Clone, Copy)]
+pub(super) struct Class<'a> {
+    pub(super) all: &'a [Translated<'a>],
+    pub(super) hosts: &'a Hosts<'a>,
+}
 
 pub(super) struct Host<'a> {
     pub(super) namespace: &'a str,
@@ -109,10 +116,9 @@ fn check(hosts: &Hosts<'_>, namespace: &str, name: &str, is_new: bool) -> Result
     let wildcard = wildcard_of(name);
     let owner = hosts.get(name).or(if is_new { hosts.get(wildcard.as_str()) } else { None });
     if let Some(owner) = owner.filter(|owner| owner.namespace != namespace) {
-        return Err(format!(
-            "it belongs to the namespace {}: move the Ingress there, or use HTTPRoutes",
-            owner.namespace
-        ));
+        let remedy =
+            if hosts.contains_key(name) { "use HTTPRoutes" } else { "remove that wildcard until this host is served" };
+        return Err(format!("it belongs to the namespace {}: move the Ingress there, or {remedy}", owner.namespace));
     }
     Ok(())
 }

@@ -10,9 +10,11 @@
 mod annotations;
 mod auth_url;
 mod features;
+mod host_tls;
 mod hosts;
 pub(crate) mod nginx;
 mod paths;
+mod redirects;
 mod routes;
 mod values;
 
@@ -33,6 +35,7 @@ use super::rule::stored_bytes;
 use super::{Certificates, Planner};
 use crate::cluster::Cluster;
 use crate::config::conditions::Fault;
+use crate::config::entries::Entries;
 use crate::config::resources::source;
 use crate::config::{Update, WriteResults};
 use crate::kubernetes::Key;
@@ -41,8 +44,8 @@ use crate::kubernetes::resource::{GATEWAY, INGRESS, INGRESS_CLASS, SECRET};
 use crate::names::INGRESS_CONTROLLER;
 use crate::pod::Program;
 use crate::settings::Settings;
-use features::{Clients, HostTls};
-use hosts::{Host, Hosts};
+use host_tls::{Clients, HostTls};
+use hosts::{Class, Host, Hosts};
 use paths::Translated;
 use routes::{Compiler, HostRoutes};
 
@@ -128,8 +131,10 @@ pub(super) fn secrets(settings: &Settings, cluster: &Cluster) -> Vec<Needed> {
                     of_namespace.insert(needed(Key::new(ingress.namespace(), &tls.secret_name), false));
                 }
             }
-            if let Clients::Verified { ca, .. } = annotations::Options::read(&ingress).host_tls.clients {
-                of_namespace.insert(needed(ca, true));
+            if let Clients::Verified { ca, .. } = annotations::Options::read(&ingress).host_tls.clients
+                && of_namespace.len() < 2 * hosts::HOSTS_MAX
+            {
+                of_namespace.insert(needed(ca.secret, true));
             }
         }
     }
@@ -170,25 +175,39 @@ fn plan_class(
     let ranges = PlannedGateway::new(planner, certificates, &Arc::new(object.clone())).policy.sources.ranges();
     let hosts_max = hosts::HOSTS_MAX.min(LISTENERS_BYTES_MAX / (LISTENER_BYTES + stored_bytes(&ranges)));
 
-    let prefix = format!("{}_{}", planner.settings.owner(), class.name());
-    let hosts = hosts::assign(planner.entries, &prefix, hosts_max, &all, &mut faults);
+    let hosts = hosts::assign(planner.entries, &prefix(planner.settings, class), hosts_max, &all, &mut faults);
     object.spec.listeners.extend(https_listeners(planner.settings, certificates, &hosts, &all));
 
     let mut gateway = PlannedGateway::new(planner, certificates, &Arc::new(object));
     gateway.program = Some(Program::for_ingresses(planner.settings));
     gateway.needs_client_addresses = true;
 
-    let mut called = vec![BTreeSet::new(); all.len()];
-    if gateway.refusal.is_none() {
-        add_hosts(planner, certificates, &mut gateway, (&all, &hosts), (&mut faults, &mut called));
+    let mut planned = Vec::new();
+    for (position, faults) in faults.into_iter().enumerate() {
+        let object = Arc::clone(&ingresses[position]);
+        let differences = all[position].options.notices.clone();
+        planned.push(PlannedIngress { object, faults, differences, called: BTreeSet::new() });
     }
 
-    let mut planned = Vec::new();
-    for (position, (faults, called)) in faults.into_iter().zip(called).enumerate() {
-        let differences = all[position].options.notices.clone();
-        planned.push(PlannedIngress { object: Arc::clone(&ingresses[position]), faults, differences, called });
+    if gateway.refusal.is_none() {
+        add_hosts(planner, certificates, &mut gateway, Class { all: &all, hosts: &hosts }, &mut planned);
     }
     (gateway, planned)
+}
+
+/// The beginning of the names of a class's entries.
+fn prefix(settings: &Settings, class: &IngressClass) -> String {
+    format!("{}_{}", settings.owner(), class.name())
+}
+
+/// Adds only the entries that record which namespace has each host.
+pub(crate) fn record_hosts(settings: &Settings, cluster: &Cluster, entries: &mut Entries<'_>) {
+    for class in classes(cluster) {
+        let ingresses = of_class(settings, cluster, class);
+        let all: Vec<_> = ingresses.iter().map(|ingress| Translated::new(ingress)).collect();
+        let mut faults = vec![Vec::new(); all.len()];
+        hosts::assign(entries, &prefix(settings, class), hosts::HOSTS_MAX, &all, &mut faults);
+    }
 }
 
 /// The hosts from the oldest to the newest, so that newer ones meet the size limits.
@@ -219,7 +238,7 @@ fn https_listeners(
         listener.tls.options = options;
 
         if let Clients::Verified { ca, .. } = clients {
-            let bytes = certificates.ca_of_secret(&ca).map_or(0, |pem| pem.len());
+            let bytes = certificates.ca_of_secret(&ca.secret).map_or(0, |pem| pem.len());
             let total = ca_bytes.values().sum::<usize>() + bytes;
             let of_namespace = ca_bytes.entry(host.namespace).or_default();
             if total > CA_BYTES_MAX || *of_namespace + bytes > CA_BYTES_MAX / 2 {
@@ -241,17 +260,17 @@ fn add_hosts(
     planner: &mut Planner<'_, '_, '_>,
     certificates: &Certificates,
     gateway: &mut PlannedGateway,
-    (all, hosts): (&[Translated<'_>], &Hosts<'_>),
-    (faults, called): (&mut [Vec<String>], &mut [BTreeSet<String>]),
+    class: Class<'_>,
+    planned: &mut [PlannedIngress],
 ) {
     let mut by_listener = vec![ListenerRoutes::new(); gateway.listeners.len()];
     let mut bytes = BTreeMap::new();
-    for (name, host) in by_age(hosts) {
+    for (name, host) in by_age(class.hosts) {
         // A host without TLS can fall under a wider listener, whose own routes must not get its requests.
         let https = https_position(gateway, name);
         let has_tls = https.is_some_and(|position| gateway.listeners[position].hostname == name);
         let namespace_bytes = bytes.entry(host.namespace).or_default();
-        let mut compiler = Compiler { planner: &mut *planner, gateway, all, hosts, faults, called, namespace_bytes };
+        let mut compiler = Compiler { planner: &mut *planner, gateway, class, planned, namespace_bytes };
         let routes = compiler.host(name, host, has_tls);
 
         if name.is_empty() {

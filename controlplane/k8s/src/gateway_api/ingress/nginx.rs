@@ -43,7 +43,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         support: Carried,
         names: "use-regex rewrite-target",
-        effect: "allow RE2 paths in this Ingress; `rewrite-target` also rewrites them. All paths of the host then ignore case",
+        effect: "allow RE2 paths in this Ingress; `rewrite-target` also rewrites them, or redirects if it is a URL. \
+                 All paths of the host then ignore case",
     },
     Row {
         support: Carried,
@@ -75,7 +76,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         support: Carried,
-        names: "auth-tls-secret auth-tls-verify-client auth-tls-pass-certificate-to-upstream",
+        names: "auth-tls-secret auth-tls-verify-client auth-tls-verify-depth auth-tls-pass-certificate-to-upstream",
         effect: "[require client certificates](kubernetes-ingress.md#client-certificates) for the whole host",
     },
     Row {
@@ -124,7 +125,7 @@ pub(crate) const ROWS: &[Row] = &[
         names: "affinity-canary-behavior affinity-mode session-cookie-change-on-failure upstream-hash-by-subset \
                 upstream-hash-by-subset-size auth-realm auth-secret-type auth-always-set-cookie auth-cache-duration \
                 auth-cache-key auth-keepalive auth-keepalive-requests auth-keepalive-share-vars auth-keepalive-timeout \
-                auth-request-redirect auth-tls-error-page canary-by-cookie canary-by-header canary-by-header-pattern \
+                canary-by-cookie canary-by-header canary-by-header-pattern \
                 canary-by-header-value canary-weight canary-weight-total limit-rate-after mirror-host mirror-request-body \
                 modsecurity-transaction-id fastcgi-index fastcgi-params-configmap proxy-redirect-to \
                 disable-proxy-intercept-errors proxy-ssl-ciphers proxy-ssl-name proxy-ssl-protocols proxy-ssl-server-name \
@@ -143,9 +144,15 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         support: Missing,
-        names: "auth-tls-verify-depth",
-        effect: "the CA's own path length limits a client's chain",
+        names: "auth-tls-error-page",
+        effect: "the handshake of a client without a valid certificate fails",
     },
+    Row {
+        support: Missing,
+        names: "auth-request-redirect",
+        effect: "the authorization service gets the request's own path",
+    },
+    Row { support: Missing, names: "custom-http-errors", effect: "clients get the backend's own error pages" },
     Row { support: Missing, names: "proxy-ssl-secret", effect: "the backend gets no client certificate" },
     Row {
         support: Missing,
@@ -185,11 +192,7 @@ pub(crate) const ROWS: &[Row] = &[
         effect: "nginx configuration and web application firewalls",
     },
     Row { support: ClosesPaths, names: "canary", effect: "keeps requests from the backend. An HTTPRoute has weights" },
-    Row {
-        support: ClosesPaths,
-        names: "custom-headers custom-http-errors",
-        effect: "may add security headers, or hide error pages",
-    },
+    Row { support: ClosesPaths, names: "custom-headers", effect: "may add security headers" },
     Row { support: ClosesHost, names: "auth-tls-match-cn", effect: "admits only some client certificates" },
     Row {
         support: ClosesHost,

@@ -2,10 +2,11 @@
 
 use std::cmp::Reverse;
 
-use weft_model::config_entry::{HeaderModifiers, RouteHeader, RouteHttpMatch, RouteRedirect, RouteRegexRewrite};
+use weft_mesh::plan::header_spellings;
+use weft_model::config_entry::{HeaderModifiers, RouteHeader, RouteHttpMatch, RouteRedirect};
 
 use super::annotations::Options;
-use super::features::Clients;
+use super::host_tls::Clients;
 use crate::gateway_api::matches::{Match, Precedence, exact, header_matching, prefix, regex, segments};
 use crate::gateway_api::rule::{self, Admission, Filters};
 use crate::kubernetes::api::{Ingress, IngressBackend, IngressPath, PathType};
@@ -108,6 +109,9 @@ impl<'a> Translated<'a> {
         headers.remove = ["x-forwarded-host", "x-forwarded-port", "x-forwarded-scheme", "x-scheme", "proxy"]
             .map(str::to_owned)
             .into();
+        for name in headers.set.keys() {
+            headers.remove.extend(header_spellings(name).into_iter().filter(|spelling| spelling != name));
+        }
         if let Some(prefix) = &options.forwarded_prefix {
             headers.set.insert("x-forwarded-prefix".to_owned(), prefix.replace('%', "%%"));
         }
@@ -129,18 +133,19 @@ impl<'a> Translated<'a> {
         };
 
         // As in ingress-nginx, a target that equals the path changes nothing.
-        if let Some(target) = self.options.rewrite.clone().filter(|target| target != path) {
-            let rewrite = RouteRegexRewrite { pattern: format!("^{pattern}$"), substitution: target };
-            filters.destination.regex_rewrite = Some(rewrite);
+        if let Some(target) = &self.options.rewrite
+            && filters.redirect.is_none()
+        {
+            let whole = format!("^{pattern}$");
+            filters.redirect = target.redirect(whole.clone());
+            if filters.redirect.is_none() && target.path != path {
+                filters.destination.regex_rewrite = Some(target.rewrite(whole));
+            }
         }
+
+        let backend = if filters.redirect.is_some() { None } else { Some(&given.backend) };
         let matching = matching(host, (class, Reverse([path.len(), 0, 0, 0])), criteria);
-        self.add(Path {
-            host,
-            matching,
-            filters,
-            backend: if self.options.redirect.is_some() { None } else { Some(&given.backend) },
-            is_challenge: path.starts_with(ACME_CHALLENGES),
-        });
+        self.add(Path { host, matching, filters, backend, is_challenge: path.starts_with(ACME_CHALLENGES) });
     }
 
     /// Adds a path, and checks it as the servers will.
@@ -200,6 +205,16 @@ impl Path<'_> {
         if path_exact.is_empty() { path.starts_with(path_prefix) } else { path == path_exact }
     }
 
+    /// Whether an application could take a request's path for one of this path, by its case or its ending.
+    pub(super) fn may_resemble(&self, path: &str) -> bool {
+        let RouteHttpMatch { path_exact, path_prefix, path_segments, path_regex, .. } = &self.matching.criteria;
+        if !path_regex.is_empty() {
+            return self.may_cover(path);
+        }
+        let start = [path_exact, path_prefix, path_segments].map(String::as_str).concat();
+        path.to_lowercase().starts_with(&start.to_lowercase())
+    }
+
     /// Whether the backend gets the requests with their own paths.
     pub(super) const fn is_plain(&self) -> bool {
         self.backend.is_some() && self.filters.destination.regex_rewrite.is_none()
@@ -243,7 +258,7 @@ pub(super) fn describing(clients: &Clients, mut filters: Filters) -> Filters {
     let names = ["ssl-client-verify", "ssl-client-subject-dn", "ssl-client-issuer-dn", "ssl-client-cert"];
     for (name, value) in names.into_iter().zip(values) {
         // A header with an empty value is not set, so the client's own one is removed in any case.
-        headers.remove.extend([name.to_owned(), name.replace('-', "_")]);
+        headers.remove.extend(header_spellings(name));
         headers.set.extend(value.map(|value| (name.to_owned(), value.to_owned())));
     }
     filters

@@ -1,12 +1,11 @@
 //! Compiles the Ingresses of one host into the routes of the listeners for HTTP and HTTPS.
 
-use std::collections::BTreeSet;
-
 use weft_model::config_entry::RouteAuthorization;
 
+use super::PlannedIngress;
 use super::auth_url::AuthUrl;
-use super::features::{Clients, HostTls};
-use super::hosts::{Host, Hosts};
+use super::host_tls::{Clients, HostTls};
+use super::hosts::{Class, Host};
 use super::paths::{self, Path, Translated};
 use crate::config::resources::source;
 use crate::gateway_api::Planner;
@@ -21,8 +20,8 @@ use crate::kubernetes::api::{IngressBackend, IngressPort, ObjectRef, RouteRule};
 use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE};
 
 /// The most bytes that the routes of one host, and those of all hosts of a namespace, may take in config entries.
-const HOST_BYTES_MAX: usize = 128 << 10;
-const NAMESPACE_BYTES_MAX: usize = 4 << 20;
+const HOST_BYTES_MAX: usize = 160 << 10;
+const NAMESPACE_BYTES_MAX: usize = 5 << 20;
 
 #[derive(Default)]
 pub(super) struct HostRoutes {
@@ -34,12 +33,9 @@ pub(super) struct HostRoutes {
 pub(super) struct Compiler<'a, 'p, 'd, 'e> {
     pub(super) planner: &'a mut Planner<'p, 'd, 'e>,
     pub(super) gateway: &'a PlannedGateway,
-    pub(super) all: &'a [Translated<'a>],
-    pub(super) hosts: &'a Hosts<'a>,
-    /// The problems of each Ingress.
-    pub(super) faults: &'a mut [Vec<String>],
-    /// The services with sidecars that the gateway calls for each Ingress.
-    pub(super) called: &'a mut [BTreeSet<String>],
+    pub(super) class: Class<'a>,
+    /// What becomes of each Ingress of the class.
+    pub(super) planned: &'a mut [PlannedIngress],
     /// The bytes that the routes of the host's namespace have taken so far.
     pub(super) namespace_bytes: &'a mut usize,
 }
@@ -52,7 +48,9 @@ impl Compiler<'_, '_, '_, '_> {
             Ok(routes) => (routes, 404),
             Err(why) => {
                 for position in &host.ingresses {
-                    self.faults[*position].push(format!("all requests for the host {name:?} get status 500: {why}"));
+                    self.planned[*position]
+                        .faults
+                        .push(format!("all requests for the host {name:?} get status 500: {why}"));
                 }
                 (HostRoutes::default(), 500)
             }
@@ -82,10 +80,11 @@ impl Compiler<'_, '_, '_, '_> {
             return Err(format!("the servers refuse its routes: {why}"));
         }
 
-        let all = self.all;
+        let all = self.class.all;
         let ingresses = || host.ingresses.iter().map(|position| &all[*position]);
         if let Some(closing) = ingresses().find(|translated| translated.options.closes_hosts) {
-            return Err(format!("the Ingress {} may restrict the whole host", closing.ingress.key()));
+            let why = closing.options.faults.join(", and ");
+            return Err(format!("the Ingress {} may restrict the whole host: {why}", closing.ingress.key()));
         }
         // Regular expressions ignore case, so they would otherwise take `/ADMIN` from a restricted `/admin`.
         let ignores_case = ingresses().any(|translated| translated.options.uses_regex);
@@ -106,7 +105,7 @@ impl Compiler<'_, '_, '_, '_> {
                 let matches = if ignores_case { path.beside_patterns(options) } else { vec![path.matching.clone()] };
                 for mut matching in matches {
                     matching.criteria.case_insensitive = ignores_case && matching.criteria.path_regex.is_empty();
-                    self.add_match((position, path), matching, has_tls.then_some(&tls), &mut routes);
+                    self.add_match(position, path, matching, has_tls.then_some(&tls), &mut routes);
                 }
             }
         }
@@ -127,13 +126,14 @@ impl Compiler<'_, '_, '_, '_> {
     /// Adds the routes for one match of a path of the Ingress at `position`. `tls` is `None` for a host without TLS.
     fn add_match(
         &mut self,
-        (position, path): (usize, &Path<'_>),
+        position: usize,
+        path: &Path<'_>,
         matching: Match,
         tls: Option<&HostTls>,
         routes: &mut HostRoutes,
     ) {
-        let all = self.all;
-        let Translated { ingress, options, .. } = &all[position];
+        let all = self.class.all;
+        let options = &all[position].options;
 
         let mut filters = path.filters.clone();
         let authorization = options.auth_url.as_ref().map(|url| self.authorization(position, url, path.host));
@@ -143,7 +143,7 @@ impl Compiler<'_, '_, '_, '_> {
                 !options.faults.is_empty()
             }
             Err(why) => {
-                self.faults[position].push(format!("requests get status 500: {why}"));
+                self.planned[position].faults.push(format!("requests get status 500: {why}"));
                 true
             }
         };
@@ -152,7 +152,7 @@ impl Compiler<'_, '_, '_, '_> {
             if is_closed {
                 return vec![answering(matching, 500).guarded()];
             }
-            self.path((position, &ingress.key()), path.backend, matching, filters)
+            self.path(position, path.backend, matching, filters)
         };
 
         let clients = tls.map_or(&Clients::Anybody, |tls| &tls.clients);
@@ -185,15 +185,15 @@ impl Compiler<'_, '_, '_, '_> {
             return Err(ext_authz::ONLY_ONE.to_owned());
         }
 
-        let ingress = self.all[position].ingress;
-        let target = url.target(self.planner.cluster, (self.all, self.hosts), (ingress.namespace(), host))?;
+        let ingress = self.class.all[position].ingress;
+        let target = url.target(self.planner.cluster, self.class, ingress.namespace(), host)?;
         let reference = self.reference(&target.service, &target.port).map_err(|why| format!("auth-url: {why}"))?;
         let callee = Callee { reference, is_grpc: false, has_tls: target.has_tls };
 
         let source = source(&GATEWAY, &self.gateway.object);
         let route = Route::standing_for(HTTP_ROUTE, &Key::new(&target.caller, ingress.name()), Vec::new());
         let (service, called) = backends::authorizer(self.planner, &route, self.gateway.as_parent(&source), &callee)?;
-        self.called[position].extend(called);
+        self.planned[position].called.extend(called);
 
         let settings = url.settings.clone();
         Ok(RouteAuthorization { service, host: target.host.unwrap_or(settings.host.clone()), ..settings })
@@ -202,11 +202,12 @@ impl Compiler<'_, '_, '_, '_> {
     /// Compiles a path of an Ingress as a route of the Gateway API with one rule.
     fn path(
         &mut self,
-        (position, ingress): (usize, &Key),
+        position: usize,
         backend: Option<&IngressBackend>,
         matching: Match,
         filters: Filters,
     ) -> Vec<Compiled> {
+        let ingress = &self.class.all[position].ingress.key();
         let reference = |backend: &IngressBackend| {
             let named = backend.service.as_ref().ok_or("a backend is not a Service")?;
             self.reference(&Key::new(&ingress.namespace, &named.name), &named.port)
@@ -214,12 +215,12 @@ impl Compiler<'_, '_, '_, '_> {
         let backend_refs = match backend.map(reference).transpose() {
             Ok(reference) => Vec::from_iter(reference),
             Err(why) => {
-                self.faults[position].push(why);
+                self.planned[position].faults.push(why);
                 Vec::new()
             }
         };
 
-        let options = &self.all[position].options;
+        let options = &self.class.all[position].options;
         let resource = if options.is_grpc { GRPC_ROUTE } else { HTTP_ROUTE };
         let route = Route::standing_for(resource, ingress, vec![RouteRule { backend_refs, ..RouteRule::default() }]);
 
@@ -227,8 +228,8 @@ impl Compiler<'_, '_, '_, '_> {
         let rules = Rules(vec![(vec![matching], Ok(filters))]);
         let (mut compiled, attachment) =
             backends::compile(self.planner, &route, &rules, self.gateway.as_parent(&source));
-        self.faults[position].extend(attachment.unresolved.map(|fault| fault.message));
-        self.called[position].extend(attachment.called);
+        self.planned[position].faults.extend(attachment.unresolved.map(|fault| fault.message));
+        self.planned[position].called.extend(attachment.called);
         for route in compiled.iter_mut().filter(|route| route.protocol.is_some()) {
             route.body_limit = options.body_limit;
         }

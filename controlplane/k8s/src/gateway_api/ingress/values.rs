@@ -87,14 +87,6 @@ pub(super) fn literal(value: &str) -> Result<String, String> {
     if value.contains('$') { Err("cannot contain nginx variables".to_owned()) } else { Ok(value.to_owned()) }
 }
 
-pub(super) fn substitution(target: &str) -> Result<String, String> {
-    let has_only_groups = target.split('$').skip(1).all(|rest| rest.starts_with(|next: char| next.is_ascii_digit()));
-    if !has_only_groups || !target.starts_with(['/', '$']) || target.contains(['?', '\\']) {
-        return Err("must be a path without a query, and with no other variables than $1 to $9".to_owned());
-    }
-    Ok(target.replace('$', "\\"))
-}
-
 /// Replaces the variables of nginx, such as `$host`, with those of weft, such as `{host}`.
 pub(super) fn template(value: &str) -> Result<String, String> {
     let mut pieces = value.split('$');

@@ -146,12 +146,19 @@ pub(crate) struct ListenerTls {
     pub(crate) mode: TlsMode,
     pub(crate) certificate_refs: Vec<ObjectRef>,
     pub(crate) options: crate::kubernetes::Labels,
-    /// For the host of an Ingress, the Secret with the CA of its clients.
+    /// For the host of an Ingress, the CA of its clients.
     #[serde(skip)]
-    pub(crate) client_ca: Option<crate::kubernetes::Key>,
+    pub(crate) client_ca: Option<ClientCa>,
     /// For such a host, why it cannot have its listener.
     #[serde(skip)]
     pub(crate) refusal: Option<String>,
+}
+
+#[derive(Clone, PartialEq)]
+pub(crate) struct ClientCa {
+    pub(crate) secret: crate::kubernetes::Key,
+    /// The most CA certificates above that of a client.
+    pub(crate) verify_depth: u32,
 }
 
 string_enum! {
