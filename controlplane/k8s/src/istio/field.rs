@@ -251,7 +251,7 @@ impl<'a> Field<'a> {
         self.is_understood() && !self.has_loss()
     }
 
-    fn has_loss(&self) -> bool {
+    pub(super) fn has_loss(&self) -> bool {
         self.source.remarks.borrow().iter().any(|remark| {
             let rest = remark.field.strip_prefix(&self.path);
             let is_inside = rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']));

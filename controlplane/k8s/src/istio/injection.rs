@@ -74,7 +74,8 @@ impl Injection {
         let is_ambient = label(DATAPLANE_MODE).map_or(self.is_ambient, |mode| mode == "ambient");
         let wish = labels.get(from_istio::INJECT).or(annotations.get(from_istio::INJECT));
         let opts_out = wish.is_some_and(|wish| ["false", "no", "n", "off"].contains(&wish.to_lowercase().as_str()));
-        let opts_in = wish.is_some() || label(REVISION).is_some();
+        // Istio's webhook selects pods by their labels, so the annotation works only in a labelled namespace.
+        let opts_in = label(from_istio::INJECT).is_some() || label(REVISION).is_some();
         if is_ambient || (!opts_out && self.sidecars.unwrap_or(opts_in)) {
             return Proxy::Present;
         }
@@ -96,5 +97,7 @@ pub(super) fn patch_command(object: &ObjectName, patch: &serde_json::Value) -> O
         _ => template,
     };
     let ObjectName { kind, namespace, name } = object;
-    Some(format!("kubectl -n {namespace} patch {} {name} --type merge -p '{patch}'", kind.to_lowercase()))
+    // Only Knative's kind of Service has pods.
+    let resource = if kind == "Service" { "ksvc".to_owned() } else { kind.to_lowercase() };
+    Some(format!("kubectl -n {namespace} patch {resource} {name} --type merge -p '{patch}'"))
 }

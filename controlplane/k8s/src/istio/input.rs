@@ -51,10 +51,13 @@ pub(super) struct Input<'a> {
 
 impl<'a> Input<'a> {
     pub(super) fn read(objects: Vec<Value>, options: &'a Options) -> Result<Self, ConvertError> {
-        let documents = in_order(objects, options)?;
+        let mut documents = in_order(objects, options)?;
         let mut mesh = MeshConfig::default();
         for document in &documents {
             mesh.add(document).map_err(|reason| ConvertError::Invalid { object: title(document), reason })?;
+        }
+        for document in &mut documents {
+            mesh.complete(document);
         }
 
         let mut input = Self {
@@ -366,4 +369,15 @@ fn group(document: &Value) -> &str {
 
 pub(super) fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+pub(super) fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// The item of a collection that has exactly one.
+pub(super) fn only<T>(collection: impl IntoIterator<Item = T>) -> Option<T> {
+    let mut items = collection.into_iter();
+    let first = items.next()?;
+    if items.next().is_none() { Some(first) } else { None }
 }

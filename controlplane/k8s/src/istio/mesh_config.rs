@@ -1,11 +1,20 @@
 //! Istio's mesh configuration, from its ConfigMap or an IstioOperator.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::injection::ISTIO_PROXY;
-use super::input::text;
+use super::input::{items, text};
 
 const DEFAULT_GATEWAY: &str = "istio-ingressgateway";
+const DEFAULT_ROOT: &str = "istio-system";
+/// For each kind, the setting with the default of its `exportTo`.
+const EXPORT_SETTINGS: [(&str, &str); 3] = [
+    ("ServiceEntry", "defaultServiceExportTo"),
+    ("VirtualService", "defaultVirtualServiceExportTo"),
+    ("DestinationRule", "defaultDestinationRuleExportTo"),
+];
 
 /// The settings that change the meaning of Istio's other objects. With several revisions, the stricter one counts.
 #[derive(Default)]
@@ -19,28 +28,64 @@ pub(super) struct MeshConfig {
     /// The trust domain, followed by its aliases.
     pub(super) trust_domains: Vec<String>,
     pub(super) extension_providers: Vec<Value>,
+    /// The `exportTo` of the objects of a kind that have none.
+    default_exports: BTreeMap<&'static str, Value>,
 }
 
 impl MeshConfig {
-    /// Adds what a document says about the mesh. The error is for a configuration that is not valid YAML.
+    /// Adds what a document says about the mesh. The error is for invalid YAML, or for the configuration of a second mesh.
     pub(super) fn add(&mut self, document: &Value) -> Result<(), String> {
         let is_istios = text(&document["metadata"]["name"]).starts_with("istio");
         match text(&document["kind"]) {
-            "IstioOperator" => {
+            "IstioOperator" if has_control_plane(&document["spec"]) => {
                 let spec = &document["spec"];
                 self.add_values(&spec["values"]);
                 self.add_mesh(&spec["values"]["meshConfig"]);
                 self.add_mesh(&spec["meshConfig"]);
+
+                let roots = [
+                    &spec["meshConfig"]["rootNamespace"],
+                    &spec["values"]["meshConfig"]["rootNamespace"],
+                    &spec["values"]["global"]["istioNamespace"],
+                    &spec["namespace"],
+                ];
+                self.add_root(roots.into_iter().map(text).find(|name| !name.is_empty()))?;
             }
             "ConfigMap" if is_istios => {
                 if let Some(mesh) = document["data"]["mesh"].as_str() {
-                    self.add_mesh(&serde_saphyr::from_str(mesh).map_err(|error| format!("data.mesh: {error}"))?);
+                    let mesh: Value = serde_saphyr::from_str(mesh).map_err(|error| format!("data.mesh: {error}"))?;
+                    self.add_mesh(&mesh);
+
+                    let usual = (document["metadata"]["namespace"] == DEFAULT_ROOT).then_some(DEFAULT_ROOT);
+                    self.add_root(mesh["rootNamespace"].as_str().filter(|name| !name.is_empty()).or(usual))?;
                 }
                 if let Ok(values) = weft_codec::json::from_str(text(&document["data"]["values"])) {
                     self.add_values(&values);
                 }
             }
             _ => {}
+        }
+        Ok(())
+    }
+
+    /// Gives an object the mesh's default for `exportTo`.
+    pub(super) fn complete(&self, document: &mut Value) {
+        if let Some(default) = self.default_exports.get(text(&document["kind"]))
+            && document["spec"].is_object()
+            && items(&document["spec"]["exportTo"]).is_empty()
+        {
+            document["spec"]["exportTo"] = default.clone();
+        }
+    }
+
+    /// With the wrong root, a policy for the whole mesh would apply to one namespace.
+    fn add_root(&mut self, name: Option<&str>) -> Result<(), String> {
+        let Some(name) = name else { return Ok(()) };
+        let known = self.root_namespace.get_or_insert_with(|| name.to_owned());
+        if known != name {
+            return Err(format!(
+                "the root namespace is {name} here and {known} elsewhere: convert each mesh separately"
+            ));
         }
         Ok(())
     }
@@ -52,8 +97,10 @@ impl MeshConfig {
     fn add_mesh(&mut self, mesh: &Value) {
         self.is_known = true;
         self.is_registry_only |= mesh["outboundTrafficPolicy"]["mode"] == "REGISTRY_ONLY";
-        if let Some(name) = mesh["rootNamespace"].as_str().filter(|name| !name.is_empty()) {
-            self.root_namespace = Some(name.to_owned());
+        for (kind, setting) in EXPORT_SETTINGS {
+            if !items(&mesh[setting]).is_empty() && mesh[setting] != json!(["*"]) {
+                self.default_exports.insert(kind, mesh[setting].clone());
+            }
         }
         if let Some(domain) = mesh["trustDomain"].as_str().filter(|domain| !domain.is_empty()) {
             self.trust_domains.insert(0, domain.to_owned());
@@ -63,13 +110,25 @@ impl MeshConfig {
     }
 }
 
+/// An IstioOperator with the profile `empty` usually installs only gateways, for a mesh that another one configures.
+fn has_control_plane(spec: &Value) -> bool {
+    spec["profile"] != "empty" || spec["components"]["pilot"]["enabled"] == true || spec["meshConfig"].is_object()
+}
+
 /// The Deployments and Services of the ingress gateways that an IstioOperator lists, as `istioctl` would create them.
 pub(super) fn installed_gateways(operator: &Value, root_namespace: &str) -> Vec<Value> {
     let spec = &operator["spec"];
     let values = &spec["values"]["gateways"][DEFAULT_GATEWAY];
 
+    // The default profile has a gateway of its own, which the values can make private.
+    let mut gateways = items(&spec["components"]["ingressGateways"]).to_vec();
+    let is_default = |gateway: &Value| gateway["name"].as_str().is_none_or(|name| name == DEFAULT_GATEWAY);
+    if values.is_object() && has_control_plane(spec) && !gateways.iter().any(is_default) {
+        gateways.push(json!({}));
+    }
+
     let mut objects = Vec::new();
-    for gateway in items(&spec["components"]["ingressGateways"]).iter().filter(|gateway| gateway["enabled"] != false) {
+    for gateway in gateways.iter().filter(|gateway| gateway["enabled"] != false) {
         let name = gateway["name"].as_str().unwrap_or(DEFAULT_GATEWAY);
         let namespace = gateway["namespace"].as_str().or(spec["namespace"].as_str()).unwrap_or(root_namespace);
         let default_labels = json!({"app": DEFAULT_GATEWAY, "istio": "ingressgateway"});
@@ -107,8 +166,4 @@ fn service_spec(k8s: &Value, values: &Value, labels: &Value) -> Value {
 /// The fields of all mappings, where later ones override.
 fn merged<const N: usize>(mappings: [&Value; N]) -> Value {
     Value::Object(mappings.into_iter().filter_map(Value::as_object).flat_map(Clone::clone).collect())
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }

@@ -14,6 +14,7 @@ mod field;
 mod injection;
 mod input;
 mod mesh_config;
+mod moved;
 mod output;
 mod security;
 #[cfg(test)]

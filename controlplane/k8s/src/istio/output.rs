@@ -1,6 +1,7 @@
 //! Collects the resources of a conversion.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
 use weft_model::config_entry::Kind;
@@ -8,7 +9,7 @@ use weft_model::config_entry::Kind;
 use super::input::text;
 use super::{Remark, Severity};
 use crate::config::kinds::{CUSTOM_KINDS, CustomKind, GROUP};
-use crate::kubernetes::resource::{GATEWAY_API, REFERENCE_GRANT, SERVICE_ACCOUNT};
+use crate::kubernetes::resource::{ENDPOINT_SLICE, GATEWAY_API, REFERENCE_GRANT, SERVICE, SERVICE_ACCOUNT};
 use crate::kubernetes::{Key, Object, Resource};
 use crate::names::{MATCHING_ANNOTATION, MATCHING_OF_ISTIO, digest};
 use crate::owners::Owners;
@@ -70,6 +71,17 @@ impl Output {
         routes.map(|(_, mut route)| (key_of(&route["metadata"]), route["spec"].take())).collect()
     }
 
+    /// Adds a Service with one port, which leads to the port `target` of these addresses.
+    pub(super) fn add_static_service(&mut self, key: &Key, port: Value, target: u16, addresses: &[Ipv4Addr]) {
+        let name = self.add(&SERVICE, key, json!({"ports": [port]}));
+
+        let slice = self.object(&ENDPOINT_SLICE, &Key::new(&key.namespace, &name));
+        slice["metadata"]["labels"]["kubernetes.io/service-name"] = name.into();
+        slice["addressType"] = "IPv4".into();
+        slice["ports"] = json!([{"name": "", "port": target}]);
+        slice["endpoints"] = addresses.iter().map(|address| json!({"addresses": [address]})).collect();
+    }
+
     /// Adds an account that replaces another one for some workloads.
     pub(super) fn add_account(&mut self, key: &Key, original: Option<&Value>) {
         let account = self.object(&SERVICE_ACCOUNT, key);
@@ -101,7 +113,7 @@ impl Output {
 
     pub(super) fn finish(self) -> Vec<Value> {
         let mut resources: Vec<_> = self.resources.into_values().collect();
-        // A ServiceAccount has no spec.
+        // A ServiceAccount and an EndpointSlice have no spec.
         for fields in resources.iter_mut().filter_map(Value::as_object_mut) {
             fields.retain(|_, value| !value.is_null());
         }

@@ -94,6 +94,12 @@ impl Workload {
         self.proxy == Proxy::Present && !self.is_gateway
     }
 
+    /// A Job that opts out, such as a migration, often has the labels of the application that it belongs to.
+    pub(super) fn is_opted_out_job(&self) -> bool {
+        let is_job = self.owner.as_ref().is_some_and(|owner| ["Job", "CronJob"].contains(&owner.kind.as_str()));
+        is_job && matches!(self.proxy, Proxy::OptedOut | Proxy::SkippedByBoth)
+    }
+
     pub(super) fn has_labels(&self, selector: &Labels) -> bool {
         selector.iter().all(|(key, value)| self.labels.get(key) == Some(value))
     }

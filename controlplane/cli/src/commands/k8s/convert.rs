@@ -1,10 +1,14 @@
 //! `weft k8s convert`.
 
+use serde_json::Value;
 use weft_client::failure::{CommandResult, DONE, Failure};
 use weft_client::tell;
+use weft_k8s::Kubernetes;
 use weft_k8s::istio::{self, Options, Severity};
+use weft_k8s::prediction::{self, Prediction};
 
 use super::ContextFlag;
+use super::check::predictions_text;
 use crate::document::manifests;
 use crate::document::render::Syntax;
 use crate::output;
@@ -16,8 +20,10 @@ const INCOMPLETE: u8 = 2;
 ///
 /// The input must include the Services and workloads that Istio's resources refer to. The command changes nothing in the
 /// cluster. It lists each field that it cannot convert and exits with 2. Calls that depend on an unconverted part
-/// of a security policy are denied, but restrictions in Envoy filters, Sidecar egress and Istio's mesh configuration
-/// are only reported.
+/// of a security policy are denied, but restrictions in Envoy filters are only reported.
+///
+/// The remarks end with a prediction for each entrance and workload after the move: it works, is closed, or is open to all
+/// callers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -59,9 +65,9 @@ pub(crate) struct Convert {
 impl Convert {
     pub(super) async fn run(&self) -> CommandResult {
         let mut objects = Vec::new();
-        if self.cluster {
-            objects =
-                istio::fetch(&self.context.connect().await?, &self.istio_namespace).await.map_err(Failure::new)?;
+        let kubernetes = if self.cluster { Some(self.context.connect().await?) } else { None };
+        if let Some(kubernetes) = &kubernetes {
+            objects = istio::fetch(kubernetes, &self.istio_namespace).await.map_err(Failure::new)?;
         }
         for path in &self.paths {
             manifests::load(path, &mut objects)?;
@@ -76,7 +82,7 @@ impl Convert {
             assumes_jwt_subject: self.assume_jwt_subject,
             has_all_services: self.cluster || self.assume_all_services,
         };
-        let conversion = istio::convert(objects, &options).map_err(Failure::new)?;
+        let conversion = istio::convert(objects.clone(), &options).map_err(Failure::new)?;
 
         let documents: Vec<_> = conversion.resources.iter().map(|resource| Syntax::Yaml.render(resource)).collect();
         output::print_bytes(documents.join("---\n").as_bytes())?;
@@ -84,8 +90,27 @@ impl Convert {
             tell!("{}", output::printable(&remark.to_string()));
         }
         tell!("Istio resources converted completely: {} of {}", conversion.converted, conversion.read);
+        tell!("Results: {}", conversion.summary());
+
+        match self.predict(kubernetes.as_ref(), conversion.moved(objects, &self.namespace)).await {
+            Ok(predictions) if predictions.is_empty() => {}
+            Ok(predictions) => tell!("{}", predictions_text(&predictions).trim_end()),
+            Err(why) => tell!("There are no predictions: {}", output::printable(&why)),
+        }
 
         let is_complete = conversion.remarks.iter().all(|remark| remark.severity == Severity::Note);
         Ok(if is_complete { DONE } else { INCOMPLETE })
+    }
+
+    async fn predict(&self, kubernetes: Option<&Kubernetes>, moved: Vec<Value>) -> Result<Vec<Prediction>, String> {
+        if let Some(kubernetes) = kubernetes {
+            match prediction::in_cluster(kubernetes, Some(&self.weft_namespace), moved.clone(), &self.namespace).await {
+                Ok(predictions) => return Ok(predictions),
+                Err(error) => {
+                    tell!("The predictions assume a new installation: {}", output::printable(&error.to_string()));
+                }
+            }
+        }
+        prediction::without_cluster(moved, &self.namespace, &self.weft_namespace).map_err(|error| error.to_string())
     }
 }

@@ -60,6 +60,11 @@ impl<'a> Port<'a> {
         matches!(self.protocol, Some(Protocol::Http(_)))
     }
 
+    /// Whether Istio finds out from each connection whether it has HTTP.
+    pub(super) const fn is_detected(&self) -> bool {
+        self.number.is_some() && matches!(self.protocol, None | Some(Protocol::Undeclared))
+    }
+
     fn decide(&self, caller: Caller<'_>, is_http: bool) -> Result<Decisions<'a>, TooLong> {
         let caller = if self.policies.mode(self.number) == Mode::Disable { Caller::Plaintext } else { caller };
         self.policies.decide(Calls { caller, port: self.number, is_http })
@@ -177,7 +182,8 @@ impl<'a> Account<'a> {
         self.judge_checks()?;
         let sources = self.sources(callers)?;
 
-        let has_http_checks = self.policies.checks().iter().any(|check| !check.authorizer.is_grpc);
+        let has_http = self.ports.iter().any(Port::is_http);
+        let has_http_checks = self.policies.checks().iter().any(|check| has_http || !check.authorizer.is_grpc);
         let needs_http = has_http_checks || sources.iter().any(|source| source.get("permissions").is_some());
         if self.assumes_http {
             self.find(Severity::Narrower, "its ports accept only HTTP/1.1, because no appProtocol says otherwise");

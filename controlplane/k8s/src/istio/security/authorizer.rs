@@ -14,6 +14,18 @@ use crate::lenient;
 const DEFAULT_TIMEOUT: &str = "600s";
 /// Only tells oauth2-proxy where to send a browser after the login, so no decision depends on it.
 const REDIRECT_HEADER: &str = "x-auth-request-redirect";
+/// The headers with which a Gateway describes each request to its authorization service.
+const SET_BY_GATEWAYS: [&str; 9] = [
+    "x-forwarded-method",
+    "x-forwarded-proto",
+    "x-forwarded-host",
+    "x-forwarded-uri",
+    "x-forwarded-for",
+    "x-original-method",
+    "x-original-uri",
+    "x-original-url",
+    "x-real-ip",
+];
 
 #[derive(Clone, PartialEq)]
 pub(super) struct Authorizer {
@@ -89,7 +101,21 @@ impl Authorizer {
     /// The headers with Envoy's variables, which weft cannot add to a check.
     fn computed_headers(&self) -> impl Iterator<Item = &String> {
         let added = self.settings.include_additional_headers_in_check.iter();
-        added.filter(|(_, value)| value.contains('%')).map(|(name, _)| name)
+        added.filter(|(name, value)| value.contains('%') && !is_copy(name, value)).map(|(name, _)| name)
+    }
+
+    /// The settings that work differently at a Gateway.
+    pub(super) fn differences_at_gateways(&self) -> Vec<String> {
+        let mut differences = Vec::new();
+        if number(&self.settings.status_on_error).is_some_and(|status| status != 503) {
+            differences.push("while the authorization service fails, a Gateway answers with status 503".to_owned());
+        }
+        for (name, value) in &self.settings.include_additional_headers_in_check {
+            if !value.contains('%') {
+                differences.push(format!("a Gateway describes the request in {name}, instead of sending {value:?}"));
+            }
+        }
+        differences
     }
 
     pub(super) fn lacks_redirect_header(&self) -> bool {
@@ -101,14 +127,13 @@ impl Authorizer {
         refuse_added(self.computed_headers())?;
         let Location::Service(key) = &self.location else { return Ok(None) };
 
-        let service = input.service(&key.namespace, &key.name);
-        let pods: Vec<_> =
-            input.workloads.iter().filter(|pods| service.is_some_and(|service| pods.is_behind(service))).collect();
-        let Some(service) = service.filter(|_| !pods.is_empty() && pods.iter().all(|pods| pods.is_meshed())) else {
-            return Err(format!(
-                "sidecars ask only meshed pods: the input needs the Service {key}, and its pods a proxy"
-            ));
-        };
+        let unmeshed =
+            || format!("sidecars ask only meshed pods: the input needs the Service {key}, and its pods a proxy");
+        let service = input.service(&key.namespace, &key.name).ok_or_else(unmeshed)?;
+        let pods: Vec<_> = input.workloads.iter().filter(|pods| pods.is_behind(service)).collect();
+        if pods.is_empty() || !pods.iter().all(|pods| pods.is_meshed()) {
+            return Err(unmeshed());
+        }
 
         // Another port, such as one for metrics, might answer a check with status 200.
         let is_default_port = |pods: &&Workload| {
@@ -141,6 +166,9 @@ impl Authorizer {
             let always = ["authorization".to_owned()];
             let mut sent =
                 [&always[..], &settings.include_headers_in_check, &settings.include_request_headers_in_check].concat();
+            let copied =
+                settings.include_additional_headers_in_check.iter().filter(|(name, value)| is_copy(name, value));
+            sent.extend(copied.map(|(name, _)| name.to_lowercase()));
             sent.sort();
             sent.dedup();
 
@@ -163,7 +191,11 @@ impl Authorizer {
     /// The `extAuthz` of a TrafficPolicy, without its rules.
     pub(super) fn for_gateways(&self) -> Result<Value, String> {
         let settings = &self.settings;
-        refuse_added(settings.include_additional_headers_in_check.keys())?;
+        let added = settings.include_additional_headers_in_check.iter();
+        let lost = added
+            .filter(|(name, value)| !SET_BY_GATEWAYS.contains(&name.to_lowercase().as_str()) && !is_copy(name, value));
+        refuse_added(lost.map(|(name, _)| name))?;
+
         let Location::Service(key) = &self.location else {
             return Err("a Gateway's pods have no container for authorization: put it behind a Service".to_owned());
         };
@@ -202,6 +234,12 @@ impl Location {
         }
         Err(format!("expected a Service or a container of the pod as the authorization service, found {host:?}"))
     }
+}
+
+/// Whether an added header has the value of the request's own header with that name. Envoy takes the scheme from there too.
+fn is_copy(name: &str, value: &str) -> bool {
+    let is_scheme = name.eq_ignore_ascii_case("x-forwarded-proto") && value.eq_ignore_ascii_case("%REQ(:scheme)%");
+    is_scheme || value.eq_ignore_ascii_case(&format!("%REQ({name})%"))
 }
 
 /// A client could forge a header that Istio sets for the check and weft does not.

@@ -29,12 +29,13 @@ impl<'a> Check<'a> {
         let service_for_sidecars = if has_sidecars { authorizer.check_for_sidecars(input)? } else { None };
         if gateways.iter().any(|gateway| policy.applies_to(gateway)) {
             authorizer.for_gateways()?;
+            authorizer.differences_at_gateways().iter().for_each(|difference| provider.narrow(difference));
         }
 
         if authorizer.fails_open() {
             provider.narrow("requests are refused while the authorization service fails, despite failOpen");
         }
-        if authorizer.lacks_redirect_header() {
+        if has_sidecars && authorizer.lacks_redirect_header() {
             provider.narrow("the checks lack X-Auth-Request-Redirect, so test where a login returns to");
         }
 

@@ -18,7 +18,7 @@ const TOO_FINE: &str = "with a JWT, or with routes that are not converted, it ca
 /// The most rules in the `extAuthz` of one TrafficPolicy.
 const CHECK_RULES_MAX: usize = 8;
 /// The labels that name an application, which a gateway does not share with one.
-const NAME_LABELS: [&str; 2] = ["app", "app.kubernetes.io/name"];
+pub(super) const NAME_LABELS: [&str; 2] = ["app", "app.kubernetes.io/name"];
 
 pub(super) fn convert(input: &Input<'_>, gateway: &Gateway, policies: &[Policy<'_>], output: &mut Output) {
     let doubtful = Applied(policies.iter().filter(|policy| is_doubtful(input, policy, gateway, policies)).collect());
@@ -185,10 +185,14 @@ fn addresses(applied: &Applied<'_>, report: &dyn Fn(&str)) -> Option<Value> {
         report(TOO_FINE);
     }
 
-    Some(decisions.as_ref().and_then(source_ranges).unwrap_or_else(|| {
+    Some(ranges_or_closed(decisions.as_ref(), report))
+}
+
+pub(super) fn ranges_or_closed(decisions: Option<&Decisions<'_>>, report: &dyn Fn(&str)) -> Value {
+    decisions.and_then(source_ranges).unwrap_or_else(|| {
         report("the rules do not fit into one list of denied and one of allowed addresses");
         closed()
-    }))
+    })
 }
 
 /// The providers, each with claims, whose tokens Istio accepts for every request.
@@ -250,7 +254,7 @@ pub(super) fn closed() -> Value {
 }
 
 /// `None` unless the decisions deny some addresses, and then allow all others or those of one kind of list.
-pub(super) fn source_ranges(decisions: &Decisions<'_>) -> Option<Value> {
+fn source_ranges(decisions: &Decisions<'_>) -> Option<Value> {
     let (last, listed) = decisions.0.split_last()?;
     let mut ranges = Value::Null;
     let mut allowed = None::<Peer>;

@@ -8,12 +8,13 @@ use serde_json::{Value, json};
 
 use super::condition::{Caller, Calls, Condition};
 use super::decisions::{Decisions, Pattern, Test};
-use super::gateway::{closed, source_ranges};
+use super::gateway::{closed, ranges_or_closed};
 use super::policy::Applied;
 use super::route_match::{Overlap, is_for_all, may_share_paths, overlap};
-use crate::gateway_api::hostnames::intersection;
+use crate::gateway_api::hostnames::{covers, intersection, specificity};
+use crate::istio::input::items;
 use crate::istio::output::Output;
-use crate::istio::traffic::{Gateway, ITEMS_MAX};
+use crate::istio::traffic::{Gateway, ITEMS_MAX, PART, any_path};
 use crate::kubernetes::Key;
 use crate::kubernetes::resource::{HTTP_ROUTE, TCP_ROUTE, TLS_ROUTE, TRAFFIC_POLICY};
 use crate::names::digest;
@@ -41,9 +42,11 @@ pub(super) fn restrict(gateway: &Gateway, applied: &Applied<'_>, report: &dyn Fn
 
     let routes = output.take_routes(&HTTP_ROUTE, &gateway.key);
     for (key, spec) in &routes {
-        let others = routes.iter().filter(|(other, _)| other != key).map(|(_, spec)| spec);
-        let neighbours: Vec<_> = others.filter(|other| share_hosts(spec, other)).flat_map(rules_of).collect();
-        restrict_route(key, spec, &neighbours, &requests, report, output);
+        let is_other = |(other, theirs): &&(Key, Value)| {
+            theirs["parentRefs"] == spec["parentRefs"] && !are_parts_of_one_route(key, other)
+        };
+        let others: Vec<_> = routes.iter().filter(is_other).map(|(_, spec)| spec).collect();
+        restrict_route(key, spec, &others, &requests, report, output);
     }
 
     let connections = decide(false).ok().and_then(|decisions| decisions.constant());
@@ -56,26 +59,47 @@ pub(super) fn restrict(gateway: &Gateway, applied: &Applied<'_>, report: &dyn Fn
     }
 }
 
-/// `neighbours` are the rules of other routes for the same hosts.
+fn are_parts_of_one_route(key: &Key, other: &Key) -> bool {
+    key.namespace == other.namespace && key.name.split(PART).next() == other.name.split(PART).next()
+}
+
+/// `others` are the other routes of the same listener.
 fn restrict_route(
     key: &Key,
     spec: &Value,
-    neighbours: &[&Value],
+    others: &[&Value],
     decisions: &Decisions<'_>,
     report: &dyn Fn(&str),
     output: &mut Output,
 ) {
+    let own = own_hostnames(spec);
+    let sharing = others.iter().filter(|other| !own_hostnames(other).is_disjoint(&own));
+    let neighbours: Vec<_> = sharing.flat_map(|other| items(&other["rules"])).collect();
+
     let mut groups = Vec::<(Vec<String>, Vec<Value>)>::new();
     for host in hostnames(spec, decisions) {
-        let of_host = for_host(decisions, &host, report);
-        let mut rules = Vec::new();
-        for rule in rules_of(spec) {
-            let parts = guard(rule, &of_host, report);
-            if is_for_all(rule) && parts.iter().any(|part| part.may_overtake(neighbours)) {
-                report("a part of a rule for all paths may get another VirtualService's requests, so merge the two");
-            }
-            rules.extend(parts.into_iter().map(|part| part.finish(&key.namespace, output)));
+        let of_owners = rules_of_owners(&host, &own, others);
+        if of_owners.iter().any(|rule| is_for_all(rule)) {
+            continue;
         }
+
+        let mut guarded = Vec::new();
+        if of_owners.is_empty() {
+            let of_host = for_host(decisions, &host, report);
+            for rule in items(&spec["rules"]) {
+                let parts = guard(rule, &of_host, report);
+                if is_for_all(rule) && parts.iter().any(|part| part.may_overtake(&neighbours)) {
+                    report(
+                        "a part of a rule for all paths may get another VirtualService's requests, so merge the two",
+                    );
+                }
+                guarded.extend(parts);
+            }
+        } else {
+            // The requests that the owners do not match must not reach this route under its wider name.
+            guarded.push(Guarded { rule: json!({"matches": [{"path": any_path()}]}), ranges: Some(closed()) });
+        }
+        let rules: Vec<_> = guarded.into_iter().map(|part| part.finish(&key.namespace, output)).collect();
 
         match groups
             .iter_mut()
@@ -97,12 +121,12 @@ fn restrict_route(
     }
 }
 
-fn rules_of(spec: &Value) -> &[Value] {
-    spec["rules"].as_array().map_or(&[], Vec::as_slice)
-}
-
-fn share_hosts(one: &Value, other: &Value) -> bool {
-    one["parentRefs"] == other["parentRefs"] && !own_hostnames(one).is_disjoint(&own_hostnames(other))
+/// The rules of the routes that name a host more specifically than a route with the names `own`. Istio gives them all its requests.
+fn rules_of_owners<'a>(host: &str, own: &BTreeSet<String>, others: &[&'a Value]) -> Vec<&'a Value> {
+    let rank =
+        |names: &BTreeSet<String>| names.iter().filter(|name| covers(name, host)).map(|name| specificity(name)).min();
+    let is_owner = |other: &&&Value| rank(&own_hostnames(other)).is_some_and(|theirs| Some(theirs) < rank(own));
+    others.iter().filter(is_owner).flat_map(|other| items(&other["rules"])).collect()
 }
 
 fn own_hostnames(spec: &Value) -> BTreeSet<String> {
@@ -190,8 +214,9 @@ fn is_second_spelling(test: &Test<'_>, decisions: &Decisions<'_>) -> bool {
 
 /// The rules that replace one rule, in their order.
 fn guard(rule: &Value, decisions: &Decisions<'_>, report: &dyn Fn(&str)) -> Vec<Guarded> {
-    // A redirect or an error reaches no application.
-    if rule["backendRefs"].is_null() {
+    // An error, or a redirect to the same URL with HTTPS, tells a client nothing.
+    let reveals = |filter: &Value| ["path", "hostname"].iter().any(|name| !filter["requestRedirect"][name].is_null());
+    if rule["backendRefs"].is_null() && !items(&rule["filters"]).iter().any(reveals) {
         return vec![Guarded { rule: rule.clone(), ranges: None }];
     }
 
@@ -236,10 +261,7 @@ fn ranges(decisions: &Decisions<'_>, report: &dyn Fn(&str)) -> Option<Value> {
     if decisions.constant() == Some(true) {
         return None;
     }
-    Some(source_ranges(decisions).unwrap_or_else(|| {
-        report("the rules do not fit into one list of denied and one of allowed addresses");
-        closed()
-    }))
+    Some(ranges_or_closed(Some(decisions), report))
 }
 
 impl Guarded {

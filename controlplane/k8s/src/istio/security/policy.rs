@@ -118,6 +118,9 @@ fn selects_no_proxy(input: &Input<'_>, spec: &Field<'_>) -> bool {
 
     let mut selected = input.workloads.iter().collect::<Vec<_>>();
     selected.retain(|workload| workload.account.namespace == spec.namespace() && workload.has_labels(&selector));
+    if input.is_meshed(spec.namespace()) {
+        selected.retain(|workload| !workload.is_opted_out_job());
+    }
     !selected.is_empty() && selected.iter().all(|workload| workload.proxy != Proxy::Present)
 }
 
@@ -252,7 +255,8 @@ impl<'a> Policy<'a> {
             policy.denies.push(Rule::UNKNOWN);
         }
 
-        let mut workloads = input.workloads.iter().chain(gateways.iter().flat_map(|gateway| &gateway.deployment.pods));
+        let applications = input.workloads.iter().filter(|workload| !workload.is_opted_out_job());
+        let mut workloads = applications.chain(gateways.iter().flat_map(|gateway| &gateway.deployment.pods));
         policy.is_orphan = policy.gateways.is_empty() && !workloads.any(|workload| policy.selects(workload));
         if policy.is_orphan {
             spec.report("the policy selects no workload in the input: add the manifests, or pass --cluster");

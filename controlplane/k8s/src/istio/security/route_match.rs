@@ -34,8 +34,8 @@ pub(super) fn is_for_all(rule: &Value) -> bool {
     rule["matches"] == json!([{"path": {"type": "PathPrefix", "value": "/"}}])
 }
 
-pub(super) fn may_share_paths(one: &Value, other: &Value) -> bool {
-    let paths = [&one["matches"][0]["path"], &other["matches"][0]["path"]];
+pub(super) fn may_share_paths(rule: &Value, other: &Value) -> bool {
+    let paths = [&rule["matches"][0]["path"], &other["matches"][0]["path"]];
     let first = text(&paths[0]["value"]);
     let second = text(&paths[1]["value"]);
     paths.iter().any(|path| path["type"] == "RegularExpression")

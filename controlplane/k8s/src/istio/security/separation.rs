@@ -90,7 +90,7 @@ fn groups<'a>(input: &'a Input<'_>, workloads: &[&'a Workload], policies: &[Poli
             continue;
         }
 
-        let application = ["app", "app.kubernetes.io/name"].iter().find_map(|key| pods[0].labels.get(*key));
+        let application = super::gateway::NAME_LABELS.iter().find_map(|key| pods[0].labels.get(*key));
         let profile = Profile {
             application: application.unwrap_or(&owner.name),
             policies: selecting(&pods, policies),

@@ -28,6 +28,15 @@ impl Account<'_> {
 
         for Check { authorizer, .. } in &checks {
             self.check_order(authorizer)?;
+            // A service that refuses only some paths would allow a whole connection.
+            if authorizer.is_grpc
+                && let Some(number) = self.ports.iter().find(|port| port.is_detected()).and_then(|port| port.number)
+            {
+                let name = &authorizer.name;
+                return Err(format!(
+                    "{name} would not see the requests to port {number}: give it an appProtocol in a Service"
+                ));
+            }
             if !authorizer.is_grpc && !self.ports.iter().all(Port::is_http) {
                 let severity =
                     if self.ports.iter().any(Port::is_http) { Severity::Narrower } else { Severity::NotConverted };

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::{deployment, in_shop, istio, printed, service, verdict};
-use crate::istio::{Conversion, Severity, Verdict};
+use super::{deployment, in_shop, istio, options, printed, service, verdict};
+use crate::istio::{Conversion, Severity, Verdict, convert};
+use crate::prediction::{Outcome, without_cluster};
 use crate::testing::items;
 
 /// Two Deployments with the account `default`, and their Services.
@@ -36,6 +37,23 @@ fn workloads_with_different_policies_get_accounts_that_keep_their_identity() {
     assert_eq!(action(&conversion, "db", "cart"), "allow");
     assert_eq!(action(&conversion, "db", "*"), "deny");
     assert_eq!(action(&conversion, "default", "*"), "deny");
+}
+
+#[test]
+fn the_prediction_assumes_the_patches_and_the_end_of_istios_proxies() {
+    let rules = "rules: [{from: [{source: {principals: [cluster.local/ns/shop/sa/default]}}]}]";
+    let mut input = shared();
+    input.extend([
+        istio("AuthorizationPolicy", "shop/db", &format!("selector: {{matchLabels: {{app: db}}}}, {rules}")),
+        deployment("shop/hook", "metadata: {annotations: {sidecar.istio.io/inject: 'false'}}"),
+        deployment("shop/entrance", "spec: {containers: [{name: istio-proxy}]}"),
+    ]);
+    let conversion = convert(input.clone(), &options()).unwrap();
+
+    let predictions = without_cluster(conversion.moved(input, "shop"), "shop", "weft").unwrap();
+    let outcomes = Vec::from_iter(predictions.iter().map(|line| (line.name.as_str(), line.outcome)));
+    assert_eq!(outcomes, [("shop/cart", Outcome::Open), ("shop/db", Outcome::Works), ("shop/hook", Outcome::Open)]);
+    assert!(predictions[2].details[0].contains("opt out"), "{predictions:?}");
 }
 
 #[test]

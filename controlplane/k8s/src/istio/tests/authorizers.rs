@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 use weft_model::config_entry::{EnvoyExtension, ExtensionSettings};
 use weft_state::StateView;
 
-use super::{around_routes, guard, guard_with, in_shop, istio, mesh_config, planned, printed, shop, verdict};
+use super::{
+    around_routes, deployment, guard, guard_with, in_shop, istio, mesh_config, planned, printed, service, shop, verdict,
+};
 use crate::istio::Verdict;
 
 const API: &str = "selector: {matchLabels: {app: api}}";
@@ -56,6 +58,33 @@ fn calls_are_denied_if_a_sidecar_cannot_check_them_as_istio_does() {
         assert_eq!(verdict(&conversion, "AuthorizationPolicy", "login"), Verdict::NotConverted);
         assert_eq!(printed(&conversion, "ServiceIntentions", "api")["sources"][0]["action"], "deny");
     }
+}
+
+#[test]
+fn a_check_repeats_the_scheme_of_the_request() {
+    let provider = guard_with("includeAdditionalHeadersInCheck: {X-Forwarded-Proto: '%REQ(:SCHEME)%'}");
+    let conversion = in_shop(&[provider, vec![custom("shop/login", API, "{}")]].concat());
+
+    let config = &printed(&conversion, "ServiceDefaults", "api")["envoyExtensions"][0]["arguments"]["config"];
+    let request = json!({"allowedHeaders": [{"exact": "authorization"}, {"exact": "x-forwarded-proto"}]});
+    assert_eq!(config["httpService"]["authorizationRequest"], request);
+}
+
+#[test]
+fn a_grpc_provider_sees_requests_or_the_workload_is_closed() {
+    let provider =
+        "extensionProviders: [{name: guard, envoyExtAuthzGrpc: {service: guard.auth.svc.cluster.local, port: 80}}]";
+    let selector = "selector: {matchLabels: {app: cart}}";
+    let mut objects =
+        [guard(), vec![deployment("lab/cart", ""), service("lab", "cart", &json!({"app": "cart"}))]].concat();
+    objects[0] = mesh_config(provider);
+
+    let declared = in_shop(&[objects.clone(), vec![custom("lab/login", selector, "{}")]].concat());
+    assert_eq!(printed(&declared, "ServiceDefaults", "default")["protocol"], "http");
+
+    objects[4]["spec"]["ports"] = json!([{"port": 8080}]);
+    let undeclared = in_shop(&[objects, vec![custom("lab/login", "selector: {}", "{}")]].concat());
+    assert_eq!(printed(&undeclared, "ServiceIntentions", "default")["sources"][0]["action"], "deny");
 }
 
 #[test]

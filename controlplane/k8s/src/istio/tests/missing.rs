@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{in_shop, istio, planned, printed, service, shop, verdict};
+use super::{deployment, in_shop, istio, planned, printed, service, shop, verdict};
 use crate::istio::Verdict;
 use crate::names::NAMESPACE_KEY;
 use crate::testing::{items, pod};
@@ -74,4 +74,19 @@ fn the_gateway_of_a_chart_stays_in_the_cluster_and_gets_the_policies_of_its_name
     );
     let allowed = json!({"name": "public", "namespace": "shop", "action": "allow"});
     assert!(items(&printed(&conversion, "ServiceIntentions", "api")["sources"]).contains(&allowed));
+}
+
+#[test]
+fn a_policy_is_kept_if_its_pods_may_have_a_proxy() {
+    let policy = istio("AuthorizationPolicy", "lab/db", "selector: {matchLabels: {app: db}}");
+
+    // The annotation has no effect unless a command labels the namespace.
+    let unlabelled = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "lab"}});
+    let web = deployment("lab/web", "metadata: {annotations: {sidecar.istio.io/inject: 'true'}}");
+    let conversion = in_shop(&[unlabelled, web, deployment("lab/db", ""), policy.clone()]);
+    assert_eq!(printed(&conversion, "ServiceIntentions", "default")["sources"][0]["action"], "deny");
+
+    let mut migration = deployment("lab/db", "metadata: {labels: {sidecar.istio.io/inject: 'false'}}");
+    migration["kind"] = json!("Job");
+    assert_eq!(verdict(&in_shop(&[migration, policy]), "AuthorizationPolicy", "db"), Verdict::NotConverted);
 }

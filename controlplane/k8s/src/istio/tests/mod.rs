@@ -8,9 +8,11 @@ mod entrances;
 mod gateway_authorization;
 mod gateways;
 mod generator;
+mod mesh_config;
 mod missing;
 mod ports;
 mod reference;
+mod routes;
 mod verdicts;
 
 use rand::rngs::StdRng;
@@ -130,7 +132,7 @@ fn planned(mut cluster: Vec<Value>, conversion: &Conversion) -> Planned {
     for mut resource in conversion
         .resources
         .iter()
-        .filter(|resource| !["Deployment", "ServiceAccount"].contains(&text(&resource["kind"])))
+        .filter(|resource| !["Deployment", "ServiceAccount", "EndpointSlice"].contains(&text(&resource["kind"])))
         .cloned()
     {
         if resource["kind"] == "Service" {

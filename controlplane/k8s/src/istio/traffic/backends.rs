@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::destination_rule::subset_labels;
+use super::static_backend;
 use super::virtual_service::Route;
 use crate::istio::field::Field;
 use crate::istio::input::service_key;
@@ -48,6 +49,15 @@ impl Route<'_> {
                 return None;
             };
             host.note(&format!("the Service {key} is not in the input"));
+            return Some(self.reference(&key, port, output));
+        }
+
+        if self.gateway.is_some()
+            && subset_name.is_empty()
+            && self.input.host(&host).is_none()
+            && let Some(entry) = static_backend::find(self.input, host.text().unwrap_or_default(), &self.key.namespace)
+            && let Some((key, port)) = static_backend::print(&entry, &self.key.namespace, chosen, output)
+        {
             return Some(self.reference(&key, port, output));
         }
 

@@ -84,9 +84,10 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], accounts: &Accoun
                 spec;
             used.insert(&rule.spec.source.key);
         }
-        for (caller, _) in
-            callers.iter().filter(|(_, pods)| !upstream.is_null() && pods.iter().any(|pod| rule.is_for(pod)))
-        {
+        if upstream.is_null() {
+            continue;
+        }
+        for (caller, _) in callers.iter().filter(|(_, pods)| pods.iter().any(|pod| rule.is_for(pod))) {
             let mut upstream = upstream.clone();
             upstream["name"] = json!(name);
             upstream["namespace"] = json!(service.namespace);
@@ -104,9 +105,12 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], accounts: &Accoun
         }
     }
     for rule in rules.iter().filter(|rule| rule.has_settings() && !used.contains(&rule.spec.source.key)) {
-        rule.spec.get("host").report(
-            "the traffic policy is left out: the input has no meshed pods or no callers for this host, or other rules override it",
-        );
+        let why = "the input has no meshed pods or no callers for this host, or other rules override it";
+        if rule.only_balances() {
+            rule.spec.get("host").narrow(&format!("calls are balanced in the default way: {why}"));
+        } else {
+            rule.spec.get("host").report(&format!("the traffic policy is left out: {why}"));
+        }
     }
 }
 
@@ -225,6 +229,16 @@ impl<'a> Rule<'a> {
 
     fn has_settings(&self) -> bool {
         self.general.is_set() || self.by_port.values().any(Settings::is_set)
+    }
+
+    /// Whether the rule only chooses among the algorithms that spread calls evenly.
+    fn only_balances(&self) -> bool {
+        let is_even = |policy| json!({"loadBalancer": {"policy": policy}});
+        let even = ["least_request", "round_robin", "random"].map(is_even);
+        let mut all = self.by_port.values().chain([&self.general]);
+        all.all(|settings| {
+            settings.upstream.is_null() && (settings.resolver.is_null() || even.contains(&settings.resolver))
+        })
     }
 
     fn overlaps(&self, other: &Self) -> bool {

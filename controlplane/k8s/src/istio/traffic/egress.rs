@@ -9,7 +9,7 @@ use super::exported_to;
 use super::virtual_service::{MESH, gateway_key};
 use crate::gateway_api::hostnames::intersection;
 use crate::istio::field::Field;
-use crate::istio::input::Input;
+use crate::istio::input::{Input, only};
 use crate::istio::output::{Output, label};
 use crate::istio::workload::Workload;
 use crate::kubernetes::Key;
@@ -132,7 +132,7 @@ fn detours<'a>(input: &Input<'_>, spec: &Field<'a>, gateways: &[Gateway<'_>]) ->
 
     let mut detours = Vec::new();
     for first in hops.iter().filter(|hop| hop.from == MESH) {
-        let second = only(hops.iter().filter(|hop| hop.from != MESH && hop.port == first.to_port).collect())?;
+        let second = only(hops.iter().filter(|hop| hop.from != MESH && hop.port == first.to_port))?;
         let gateway = gateways.iter().find(|gateway| *gateway.key == gateway_key(second.from, spec.namespace()))?;
         let service = input.require_host(&first.to)?;
         let pods = gateway.pods.iter().find(|pods| pods.is_behind(service))?;
@@ -166,10 +166,6 @@ fn hop<'a>(rule: &Field<'a>, host: &str) -> Option<Hop<'a>> {
     let port = given.get("port").port()?;
     let to_port = destination.get("port").get("number").port().unwrap_or(port);
     Some(Hop { from, port, to: destination.get("host"), to_port })
-}
-
-fn only<T>(mut items: Vec<T>) -> Option<T> {
-    if items.len() == 1 { items.pop() } else { None }
 }
 
 /// Adds a terminating gateway for these destinations, and its pods.

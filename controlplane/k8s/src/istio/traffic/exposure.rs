@@ -122,5 +122,7 @@ impl Reach {
 
 fn is_copied(key: &str, value: &str) -> bool {
     let is_for_load_balancer = key.contains("load-balancer") || key.contains("loadbalancer");
-    (is_for_load_balancer || restricts_load_balancer(key, value)) && !NOT_COPIED.iter().any(|part| key.contains(part))
+    let lists_clients = key.contains("allowed") || key.contains("ranges");
+    let is_shareable = lists_clients || !NOT_COPIED.iter().any(|part| key.contains(part));
+    (is_for_load_balancer || restricts_load_balancer(key, value)) && is_shareable
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::istio::field::Field;
-use crate::istio::input::Input;
+use crate::istio::input::{Input, only};
 use crate::istio::workload::Workload;
 use crate::kubernetes::{Key, Labels, Object};
 use crate::names::GATEWAY_NAME_LABEL;
@@ -75,8 +75,8 @@ fn selected(input: &Input<'_>, selector: &Labels) -> Vec<Vec<Workload>> {
     groups
 }
 
-fn are_same_pods(one: &Labels, other: &Labels) -> bool {
-    is_within(one, other) || is_within(other, one) || (is_default(one) && is_default(other))
+fn are_same_pods(first: &Labels, second: &Labels) -> bool {
+    is_within(first, second) || is_within(second, first) || (is_default(first) && is_default(second))
 }
 
 fn is_within(some: &Labels, all: &Labels) -> bool {
@@ -102,7 +102,9 @@ fn guessed(input: &Input<'_>, mut labels: Labels, specs: &[Field<'_>]) -> Deploy
         .map(|service| service.namespace())
         .or(account.as_ref().map(|account| account.namespace.as_str()))
         .or(namespace_of_policies(input, &labels))
-        .or(only(specs.iter().map(Field::namespace).filter(|namespace| suggests_gateway(namespace)).collect()));
+        .or(only(
+            specs.iter().map(Field::namespace).filter(|namespace| suggests_gateway(namespace)).collect::<BTreeSet<_>>(),
+        ));
     let account = account.clone().filter(|account| Some(account.namespace.as_str()) == namespace);
     let guess = Guess { labels: labels.clone(), has_namespace: namespace.is_some(), has_account: account.is_some() };
 
@@ -146,10 +148,6 @@ fn namespace_of_policies<'a>(input: &'a Input<'_>, labels: &Labels) -> Option<&'
         }
     }
     only(namespaces)
-}
-
-fn only<T: Ord>(mut items: BTreeSet<T>) -> Option<T> {
-    if items.len() == 1 { items.pop_first() } else { None }
 }
 
 impl Deployment {

@@ -136,15 +136,20 @@ impl Route<'_> {
         filters
     }
 
-    /// The filter for the faults and retries, which the standard channel of the Gateway API lacks.
+    /// The filter for the faults, the retries and a rewrite by a regular expression, which the standard channel of the Gateway API lacks.
     fn traffic_policy(&self, rule: &Field<'_>, position: usize, output: &mut Output) -> Value {
-        let spec = without_empty(json!({"fault": fault(&rule.get("fault")), "retry": retry(&rule.get("retries"))}));
+        let spec = without_empty(json!({
+            "fault": fault(&rule.get("fault")),
+            "retry": retry(&rule.get("retries")),
+            "regexRewrite": regex_rewrite(rule),
+        }));
         if spec.is_null() {
             return spec;
         }
 
         let mut destination = spec["retry"].clone();
         destination["fault"] = spec["fault"].clone();
+        destination["regexRewrite"] = spec["regexRewrite"].clone();
         if let Err(why) = check(Kind::ServiceRouter, &self.key, &json!({"routes": [{"destination": destination}]})) {
             rule.get("route").report(&why);
             return Value::Null;
@@ -187,6 +192,8 @@ pub(super) fn condition(given: &Field<'_>) -> Value {
     let mut headers = given.get("headers").entries();
     if given.get("authority").is_set() {
         headers.push(("host", given.get("authority")));
+    } else if let Some((name, _)) = headers.iter_mut().find(|(name, _)| *name == ":authority") {
+        *name = "host";
     }
     for (list, fields) in [("headers", headers), ("queryParams", given.get("queryParams").entries())] {
         condition[list] = fields.iter().filter_map(|(name, field)| value_match(name, field)).collect();
@@ -194,7 +201,7 @@ pub(super) fn condition(given: &Field<'_>) -> Value {
     without_empty(condition)
 }
 
-pub(super) fn any_path() -> Value {
+pub(in crate::istio) fn any_path() -> Value {
     json!({"type": "PathPrefix", "value": "/"})
 }
 
@@ -318,6 +325,16 @@ fn rewrite(given: &Field<'_>, matched: &Field<'_>, condition: &Value) -> Value {
         }
     };
     filter("URLRewrite", "urlRewrite", json!({"hostname": host(&given.get("authority")), "path": path}))
+}
+
+/// Null unless the rule forwards its requests, and changes their paths only in this way.
+fn regex_rewrite(rule: &Field<'_>) -> Value {
+    let rewrite = rule.peek("rewrite");
+    if rule.get("redirect").is_set() || rewrite.peek("uri").is_set() || !rewrite.peek("uriRegexRewrite").is_set() {
+        return Value::Null;
+    }
+    let given = rewrite.get("uriRegexRewrite");
+    json!({"pattern": given.get("match").text(), "substitution": given.get("rewrite").text()})
 }
 
 fn full_path(path: &str) -> Value {

@@ -11,16 +11,17 @@ mod http_rule;
 mod listener;
 mod service_entry;
 mod sidecar;
+mod static_backend;
 mod tls_options;
 mod traffic_policy;
 mod virtual_service;
 
 pub(super) use gateway::{Gateway, convert as convert_gateways};
 pub(super) use gateway_pods::suggests_gateway;
-pub(super) use http_rule::{METHODS, is_plain_path};
+pub(super) use http_rule::{METHODS, any_path, is_plain_path};
 pub(super) use service_entry::is_loopback_entry;
 pub(super) use sidecar::{EgressLimit, blocked_callers};
-pub(super) use virtual_service::ITEMS_MAX;
+pub(super) use virtual_service::{ITEMS_MAX, PART};
 
 use super::accounts::Accounts;
 use super::field::Field;

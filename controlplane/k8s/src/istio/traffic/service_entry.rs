@@ -37,6 +37,11 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], accounts: &Acco
             continue;
         }
 
+        // A Gateway's route has turned the entry into a Service.
+        if spec.peek("endpoints").was_read() {
+            continue;
+        }
+
         let read = read(input, &spec);
         let has_detour = read.iter().any(|new| detours.iter().any(|detour| detour.host == new.address));
         if allows_any_host(input) && !has_detour && spec.source.root().is_converted() {

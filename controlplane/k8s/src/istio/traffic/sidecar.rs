@@ -124,9 +124,11 @@ impl<'a> EgressLimit<'a> {
     }
 
     pub(super) fn includes(&self, namespace: &str, host: &str, port: u16) -> bool {
+        // A listener for the port replaces the one for all ports.
+        let listener = self.0.iter().find_map(|hosts| hosts.port.filter(|own| *own == port));
         self.0.iter().any(|hosts| {
             (hosts.namespace == "*" || hosts.namespace == namespace)
-                && hosts.port.is_none_or(|own| own == port)
+                && hosts.port == listener
                 && intersection(&hosts.name, host) == Some(host)
         })
     }

@@ -18,6 +18,8 @@ use crate::kubernetes::{Key, Resource};
 
 /// The most rules, and the most host names, that the Gateway API allows in one route.
 pub(in crate::istio) const ITEMS_MAX: usize = 16;
+/// What separates the name of a route from the number of its further part.
+pub(in crate::istio) const PART: &str = "-part-";
 /// The name that stands for all sidecars in a list of gateways.
 pub(super) const MESH: &str = "mesh";
 
@@ -57,6 +59,12 @@ pub(super) fn convert(input: &Input<'_>, gateways: &[Gateway], output: &mut Outp
             if !rule.was_read() {
                 rule.refuse("the rule applies to no converted port or listener");
             }
+            // A match for a port that no parent has is never read, and has no effect in Istio either.
+            for given in rule.peek("match").items().iter().filter(|given| given.peek("port").was_read()) {
+                if !given.has_loss() {
+                    given.skip();
+                }
+            }
         }
     }
 }
@@ -82,6 +90,9 @@ fn for_sidecars(input: &Input<'_>, spec: &Field<'_>, routed: &mut BTreeMap<Key, 
         }
         if !input.is_meshed(&key.namespace) {
             host.report(&format!("routes apply only to the Services of meshed namespaces: label {}", key.namespace));
+        }
+        if exported_to(spec).is_some() {
+            spec.get("exportTo").narrow("the routes apply to callers in all namespaces");
         }
         match input.host(&host) {
             Some(service) => for_service(input, spec, service, output),
@@ -131,9 +142,6 @@ pub(super) fn gateway_key(name: &str, own: &str) -> Key {
 fn for_service(input: &Input<'_>, spec: &Field<'_>, service: &Service, output: &mut Output) {
     if service.spec.cluster_ip == "None" || service.spec.external_name.is_some() {
         return spec.get("hosts").report(&format!("the Service {} needs a cluster IP for routes", service.key()));
-    }
-    if exported_to(spec).is_some() {
-        spec.get("exportTo").narrow("the routes apply to callers in all namespaces");
     }
 
     for port in service.tcp_ports() {
@@ -296,7 +304,15 @@ impl Route<'_> {
                 Some(key) => names.iter().any(|name| gateway_key(name, rule.namespace()) == *key),
                 None => names.contains(&MESH),
             };
-            given.get("port").port().is_none_or(|port| Some(port) == self.port) && (names.is_empty() || is_named)
+            if !names.is_empty() && !is_named {
+                return false;
+            }
+
+            let Some(wanted) = given.get("port").port() else { return true };
+            if self.port.is_none() {
+                given.get("port").report("a rule for one port needs its Gateway or Service in the input");
+            }
+            self.port.is_none_or(|port| port == wanted)
         });
         matches
     }
@@ -347,7 +363,7 @@ impl Route<'_> {
             for (part, rules) in rules.chunks(ITEMS_MAX).enumerate() {
                 let mut key = self.key.clone();
                 if part > 0 {
-                    key.name = format!("{}-part-{:03}", key.name, part + 1);
+                    key.name = format!("{}{PART}{:03}", key.name, part + 1);
                 }
                 output.add(
                     &self.resource,
