@@ -473,7 +473,12 @@ pub(super) fn service<'a>(
     if parent.is_gateway() && !may_refer(cluster, route.resource.kind, route.object.namespace(), SERVICE.kind, key) {
         return Err(Fault::new(
             "RefNotPermitted",
-            format!("no ReferenceGrant in the namespace {} allows the backend {key}", key.namespace),
+            format!(
+                "no ReferenceGrant in the namespace {} allows the backend {key} for {}s of {}",
+                key.namespace,
+                route.resource.kind,
+                route.object.namespace()
+            ),
         ));
     }
     let service = cluster

@@ -63,7 +63,7 @@ status:
   published: ""
   private: >-
     requests get status 500: the authorization service cannot be called: no ReferenceGrant in the namespace other allows the
-    backend other/far
+    backend other/far for HTTPRoutes of shop
 requests:
   GET a.test/x: "web after cart {host}/oauth2/auth https://{host}/oauth2/start?rd={scheme}://{authority}{escaped_path}"
   GET a.test/oauth2/start: cart
@@ -444,3 +444,44 @@ objects:
 status: {first: Synced=Conflicted, second: Synced=Conflicted}
 requests:
   GET b.test/: 403
+---
+name: an ExternalName leads only to a Service that the Ingress may use
+objects:
+  - {kind: Namespace, name: /weft}
+  - {kind: IngressClass, name: /weft, spec: {controller: weft.internal/ingress-controller}}
+  - {kind: Service, name: remote, spec: {type: ExternalName, externalName: far.other.svc.cluster.local, ports: [{port: 81, targetPort: 80}]}}
+  - kind: Ingress
+    name: distant
+    spec:
+      ingressClassName: weft
+      rules: [{host: b.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: remote, port: {number: 81}}}}]}}]
+  - {kind: Service, name: local, spec: {type: ExternalName, externalName: web.shop.svc, ports: [{port: 81, targetPort: 80}]}}
+  - {kind: Service, name: outside, spec: {type: ExternalName, externalName: db.example, ports: [{port: 81, targetPort: 80}]}}
+  - kind: Ingress
+    name: near
+    spec:
+      ingressClassName: weft
+      rules: [{host: a.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: local, port: {number: 81}}}}]}}]
+  - kind: Ingress
+    name: beyond
+    spec:
+      ingressClassName: weft
+      rules: [{host: c.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: outside, port: {number: 81}}}}]}}]
+status:
+  distant: no ReferenceGrant in the namespace other allows the backend other/far for HTTPRoutes of shop
+requests: {GET a.test/: web, GET b.test/: 500, GET c.test/: 500}
+---
+name: an ExternalName with a grant
+objects:
+  - {kind: Namespace, name: /weft}
+  - {kind: IngressClass, name: /weft, spec: {controller: weft.internal/ingress-controller}}
+  - {kind: Service, name: remote, spec: {type: ExternalName, externalName: far.other.svc.cluster.local, ports: [{port: 81, targetPort: 80}]}}
+  - kind: Ingress
+    name: distant
+    spec:
+      ingressClassName: weft
+      rules: [{host: b.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: remote, port: {number: 81}}}}]}}]
+  - kind: ReferenceGrant
+    name: other/shop
+    spec: {from: [{group: gateway.networking.k8s.io, kind: HTTPRoute, namespace: shop}], to: [{group: "", kind: Service}]}
+requests: {GET b.test/: far}

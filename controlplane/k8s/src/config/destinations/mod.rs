@@ -144,7 +144,7 @@ impl<'a> Destinations<'a> {
     }
 
     /// The service that the annotation of a Service without a selector names.
-    fn annotated(&self, service: &Service) -> Option<&'a str> {
+    pub(crate) fn annotated(&self, service: &Service) -> Option<&'a str> {
         self.represented.get(&service.key()).map(String::as_str)
     }
 

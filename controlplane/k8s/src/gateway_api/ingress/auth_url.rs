@@ -5,7 +5,7 @@ use weft_model::{Faults, GoDuration};
 
 use super::hosts::Class;
 use super::paths::{Path, Translated};
-use super::values::{Invalid, Url, Values, list, template, url};
+use super::values::{Invalid, Url, Values, list, service_in_dns, template, url};
 use crate::cluster::Cluster;
 use crate::kubernetes::Key;
 use crate::kubernetes::api::IngressPort;
@@ -126,9 +126,8 @@ impl AuthUrl {
     /// The Service that the host of the URL names in the cluster's DNS.
     fn service(&self, cluster: &Cluster) -> Option<Key> {
         match self.url.host.split('.').collect::<Vec<_>>()[..] {
-            [name, namespace, "svc", ..] => Some(Key::new(namespace, name)),
             [name, namespace] => Some(Key::new(namespace, name)).filter(|key| cluster.service(key).is_some()),
-            _ => None,
+            _ => service_in_dns(&self.url.host),
         }
     }
 }

@@ -7,6 +7,7 @@ use super::auth_url::AuthUrl;
 use super::host_tls::{Clients, HostTls};
 use super::hosts::{Class, Host};
 use super::paths::{self, Path, Translated};
+use super::values::service_in_dns;
 use crate::config::resources::source;
 use crate::gateway_api::Planner;
 use crate::gateway_api::backends::{self, Compiled, Rules};
@@ -16,7 +17,7 @@ use crate::gateway_api::matches::Match;
 use crate::gateway_api::route::Route;
 use crate::gateway_api::rule::{Filters, respond};
 use crate::kubernetes::Key;
-use crate::kubernetes::api::{IngressBackend, IngressPort, ObjectRef, RouteRule};
+use crate::kubernetes::api::{IngressBackend, IngressPort, ObjectRef, PortRef, RouteRule};
 use crate::kubernetes::resource::{GATEWAY, GRPC_ROUTE, HTTP_ROUTE};
 
 /// The most bytes that the routes of one host, and those of all hosts of a namespace, may take in config entries.
@@ -236,12 +237,23 @@ impl Compiler<'_, '_, '_, '_> {
         compiled
     }
 
+    /// An `ExternalName` for another Service stands for a reference to it, which needs a grant in another namespace.
     fn reference(&self, key: &Key, wanted: &IngressPort) -> Result<ObjectRef, String> {
         let service = self.planner.cluster.service(key).ok_or_else(|| format!("the Service {key} does not exist"))?;
 
         let named = service.tcp_ports().find(|port| port.name == wanted.name).map(|port| port.number);
         let port = wanted.number.or(named).ok_or_else(|| format!("the Service {key} has no port {}", wanted.name))?;
-        let Key { namespace, name } = key.clone();
+
+        // An annotation that names a service of the mesh overrides the external name.
+        let aliased = match self.planner.destinations.annotated(service) {
+            Some(_) => None,
+            None => service.spec.external_name.as_deref().and_then(service_in_dns),
+        };
+        let port = match service.tcp_port(port).and_then(|own| own.target_port.as_ref()) {
+            Some(PortRef::Number(target)) if aliased.is_some() => *target,
+            Some(_) | None => port,
+        };
+        let Key { namespace, name } = aliased.unwrap_or_else(|| key.clone());
         Ok(ObjectRef { namespace: Some(namespace), name, port: Some(port), ..ObjectRef::default() })
     }
 }

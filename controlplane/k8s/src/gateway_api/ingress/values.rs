@@ -1,5 +1,6 @@
 //! Reads the values of ingress-nginx's annotations.
 
+use crate::kubernetes::Key;
 use crate::kubernetes::api::Ingress;
 
 pub(super) const NGINX: &str = "nginx.ingress.kubernetes.io";
@@ -123,4 +124,12 @@ pub(super) fn url(value: &str) -> Result<Url, String> {
         return Err(invalid());
     }
     Ok(Url { is_https: scheme == "https", host: host.to_lowercase(), port, path: path.to_owned() })
+}
+
+/// The Service that a host of the form `NAME.NAMESPACE.svc…` names.
+pub(super) fn service_in_dns(host: &str) -> Option<Key> {
+    match host.split('.').collect::<Vec<_>>()[..] {
+        [name, namespace, "svc", ..] => Some(Key::new(namespace, name)),
+        _ => None,
+    }
 }
