@@ -23,6 +23,7 @@ pub(crate) const CONFIG_MAP_SUFFIX: &str = "status";
 pub(crate) const CONFIG_MAP_KEY: &str = "status.json";
 
 const PROBLEMS_MAX: usize = 100;
+const REFUSED_HOSTS_MAX: usize = 500;
 const MESSAGE_MAX: usize = 1000;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
@@ -45,6 +46,8 @@ pub(crate) struct Report {
     pub(crate) problems: Vec<String>,
     /// What is left to do in the namespaces that move.
     pub(crate) moves: Vec<String>,
+    /// The hosts of Ingresses that are not served, as `NAMESPACE/HOST`; `None` if that is not known, or they are too many.
+    pub(crate) refused_hosts: Option<BTreeSet<String>>,
 }
 
 /// Something about one object that its owner has to change.
@@ -73,6 +76,7 @@ struct Findings {
     failures: BTreeMap<String, String>,
     problems: BTreeMap<&'static str, Vec<Problem>>,
     moves: Vec<String>,
+    refused_hosts: Option<BTreeSet<String>>,
 }
 
 /// Collects the findings of the loops. Cheap to clone.
@@ -83,6 +87,13 @@ impl Reporter {
     pub(crate) fn set_moves(&self, lines: Vec<String>) {
         let lines = lines.into_iter().take(PROBLEMS_MAX).map(|line| shortened(&line)).collect();
         self.0.send_if_modified(|findings| std::mem::replace(&mut findings.moves, lines) != findings.moves);
+    }
+
+    pub(crate) fn set_refused_hosts(&self, hosts: BTreeSet<String>) {
+        let hosts = (hosts.len() <= REFUSED_HOSTS_MAX).then_some(hosts);
+        self.0.send_if_modified(|findings| {
+            std::mem::replace(&mut findings.refused_hosts, hosts) != findings.refused_hosts
+        });
     }
 
     /// Replaces the number of the things with this name, and their problems.
@@ -188,7 +199,7 @@ pub(crate) async fn publish(context: Context, replica: String) {
 }
 
 async fn report(context: &Context, replica: &str, findings: Findings, problems: &BTreeSet<Problem>) -> Report {
-    let Findings { counts, mut failures, moves, .. } = findings;
+    let Findings { counts, mut failures, moves, refused_hosts, .. } = findings;
     let raft = async {
         let leader: String = context.servers.read(status::LEADER).await?;
         Ok::<_, Error>((leader, context.servers.read(status::PEERS).await?.len()))
@@ -208,6 +219,7 @@ async fn report(context: &Context, replica: &str, findings: Findings, problems: 
         counts: counts.into_iter().map(|(things, count)| (things.to_owned(), count)).collect(),
         failures,
         moves,
+        refused_hosts,
         problems: problems.iter().take(PROBLEMS_MAX).map(line).collect(),
     }
 }

@@ -76,7 +76,7 @@ spec: {destination: {name: web}, sources: [{name: weft-ingress, namespace: defau
 ---
 apiVersion: networking.k8s.io/v1
 kind: Ingress
-metadata: {name: web}
+metadata: {name: web, creationTimestamp: "2020-01-01T00:00:00Z"}
 spec:
   ingressClassName: nginx
   tls: [{secretName: site}]

@@ -17,6 +17,13 @@ use crate::upstream::{Pools, Target};
 /// The memory that a copy needs besides its body, roughly.
 const COPY_BYTES: usize = 16 << 10;
 
+/// A mirror that is to get a copy of a request.
+pub(super) struct SampledMirror {
+    /// Its position among the mirrors of the route.
+    pub(super) position: usize,
+    pub(super) target: Arc<Target>,
+}
+
 /// A copy of a request for one mirror.
 #[derive(Clone)]
 pub(super) struct MirroredRequest(LocalRequest);

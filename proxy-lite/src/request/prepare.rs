@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::failure::Failure;
 use super::forward::Forwarding;
-use super::mirror::MirroredRequest;
+use super::mirror::{MirroredRequest, SampledMirror};
 use super::wait::{before, delayed};
 
 impl Forwarding<'_> {
@@ -20,7 +20,7 @@ impl Forwarding<'_> {
 
         let mut mirrors = Vec::new();
         if let Some(forward) = changes.forward() {
-            for (position, target) in std::mem::take(&mut state.mirrors) {
+            for SampledMirror { position, target } in std::mem::take(&mut state.mirrors) {
                 let mirror = &forward.mirrors[position];
                 let body = self.request.body.clone();
                 mirrors.push(MirroredRequest::new(mirror, target, &head, body, forward.timeouts, &entry));

@@ -12,6 +12,7 @@ use super::admit::Caller;
 use super::authorize::{Check, Guard};
 use super::failure::Failure;
 use super::forward::ForwardRequest;
+use super::mirror::SampledMirror;
 use super::record::{Record, protocol};
 use super::replay::Replay;
 use super::reply::LocalReply;
@@ -30,7 +31,7 @@ use crate::http1::response::RequestInfo;
 use crate::http1::websocket::Handshake;
 use crate::listener::Http;
 use crate::routes::{Action, Expired, Forward, HashPolicy, Random, RequestHash, Route, Timeouts, WeightedCluster};
-use crate::upstream::{Choice, Target};
+use crate::upstream::Choice;
 use crate::{buffer, clock};
 
 /// A request of a client, before it is decided where it goes.
@@ -238,12 +239,12 @@ impl Incoming<'_> {
     }
 
     /// The mirrors that sample the request and whose cluster is known.
-    fn sampled_mirrors(&self, forward: &Forward, random: &Random) -> Vec<(usize, Arc<Target>)> {
+    fn sampled_mirrors(&self, forward: &Forward, random: &Random) -> Vec<SampledMirror> {
         let mut sampled = Vec::new();
         for (position, mirror) in forward.mirrors.iter().enumerate() {
             let is_sampled = mirror.share.is_none_or(|share| share.includes(**random));
             if is_sampled && let Some(target) = self.http.target(mirror.cluster) {
-                sampled.push((position, Arc::clone(target.member())));
+                sampled.push(SampledMirror { position, target: Arc::clone(target.member()) });
             }
         }
         sampled

@@ -12,6 +12,7 @@ use super::authorize::Check;
 use super::exchange::grpc_status_in;
 use super::failure::Failure;
 use super::forward::ForwardRequest;
+use super::mirror::SampledMirror;
 use super::record::Upstream;
 use super::replay::Replay;
 use super::retry::Retries;
@@ -50,8 +51,7 @@ pub(super) struct RouteState {
     pub(super) retries: Option<Retries>,
     /// The body of the request; `None`: the request is not sent again, and has no mirrors.
     pub(super) replay: Option<Replay>,
-    /// The mirrors that get a copy of the request: their positions in the route, and their clusters.
-    pub(super) mirrors: Vec<(usize, Arc<Target>)>,
+    pub(super) mirrors: Vec<SampledMirror>,
     /// Attempts without a response so far, after which the request was also sent to another endpoint.
     pub(super) waiting: Vec<PooledConn>,
     /// The attempt that goes on instead of a new one.

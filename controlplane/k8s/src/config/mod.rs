@@ -302,6 +302,7 @@ async fn round(
     let written = virtual_ips.write(&plan.addresses).await;
     let problems = [plan.problems.clone(), objects.write(context, &mut plan, &refused).await].concat();
     let unreported = unreported_refusals(settings, cluster, &refused, &problems);
+    reporter.set_refused_hosts(plan.gateway_api().refused_hosts());
     reporter.set_moves(progress::lines(settings, cluster, &stored));
     let count = plan.entries.wanted.len();
     reporter.set("config entries", count, [problems, unreported].concat());

@@ -83,7 +83,7 @@ impl Preview {
 }
 
 /// The entries of the servers after the wanted ones were written.
-pub(super) fn as_stored(settings: &Settings, entries: &Entries<'_>) -> Stored {
+pub(crate) fn as_stored(settings: &Settings, entries: &Entries<'_>) -> Stored {
     let owner = settings.owner();
     entries.writes(settings).map(|(key, _, document)| (key.clone(), StoredEntry::read(&document, &owner))).collect()
 }

@@ -19,7 +19,7 @@ use crate::kubernetes::{Key, Kubernetes, Object, Resource};
 use crate::settings::Settings;
 
 /// The most objects with CA certificates of one namespace that a round reads.
-const AUTHORITIES_MAX: usize = 64;
+pub(super) const AUTHORITIES_MAX: usize = 64;
 
 /// The content of each object that exists, or why it cannot be used.
 #[derive(Clone, Default, PartialEq)]
@@ -67,7 +67,9 @@ impl Certificates {
         let why = match self.authorities.get(&(SECRET, key.clone())) {
             Some(Ok(pem)) => return Ok(pem.clone()),
             Some(Err(why)) => format!("the Secret {key}: {why}"),
-            None => format!("the Secret {key} does not exist"),
+            None => format!(
+                "the Secret {key} does not exist, or the Ingresses of the namespace name over {AUTHORITIES_MAX} CAs"
+            ),
         };
         Err(Fault::new("NoValidCACertificate", why))
     }
@@ -85,7 +87,8 @@ pub(crate) async fn read_certificates(
     let mut certificates = Certificates::new();
     let mut counts = BTreeMap::<String, usize>::new();
     for needed in needed_certificates(settings, cluster) {
-        if needed.is_authority {
+        // The Secrets of Ingresses count for the namespaces that name them, which need not be their own.
+        if needed.resource == CONFIG_MAP {
             let count = counts.entry(needed.key.namespace.clone()).or_default();
             *count += 1;
             if *count > AUTHORITIES_MAX {

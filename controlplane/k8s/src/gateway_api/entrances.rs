@@ -66,6 +66,11 @@ impl Planned {
         entrances
     }
 
+    /// The hosts that Ingresses name and do not get, as `NAMESPACE/HOST`.
+    pub(crate) fn refused_hosts(&self) -> BTreeSet<String> {
+        self.ingresses.iter().flat_map(|class| &class.refused_hosts).map(ToString::to_string).collect()
+    }
+
     /// The routes that name a Gateway which does not exist.
     pub(crate) fn orphans(&self, cluster: &Cluster) -> Vec<Entrance> {
         let is_known =
@@ -126,7 +131,12 @@ fn faults_of_route(route: &Route, attachment: &Attachment) -> Vec<String> {
     // The Gateway API has no condition for these, because they can be intended.
     match attachment.rule_without_backend {
         Some(position) => vec![format!("rules[{position}] has no backend, so its requests fail")],
-        None if !attachment.has_open_rule => vec!["the sourceRanges of its rules refuse all clients".to_owned()],
+        None if route.object.spec.rules.is_empty() => vec!["it has no rules".to_owned()],
+        None if !attachment.has_open_rule => {
+            let hosts = route.object.spec.hostnames.join(", ");
+            let scope = if hosts.is_empty() { String::new() } else { format!(" for {hosts}") };
+            vec![format!("the TrafficPolicies of its rules refuse all requests{scope}, which may be intended")]
+        }
         None => Vec::new(),
     }
 }

@@ -28,7 +28,7 @@ use crate::kubernetes::{Key, Object};
 use crate::lenient;
 use crate::settings::Settings;
 
-const SEPARATE_HOSTS: &str = "keep one, or list different hosts in their rules";
+const SEPARATE_HOSTS: &str = "keep one, or list different hosts without wildcards and ports in their rules";
 
 /// The fields of `retry`, which are those of a route's destination. Each replaces what the rule itself says.
 #[derive(Clone, Default, Deserialize)]
@@ -258,6 +258,7 @@ impl TrafficPolicies {
                 return Err(format!("the TrafficPolicy {key} and another one both have rateLimit: keep one"));
             }
             if let Some(settings) = &spec.ext_authz
+                && !policy.gateways.is_empty()
                 && combined.ext_authz.iter().any(|other| other.conflicts_with(settings))
             {
                 return Err(format!("the TrafficPolicy {key} and another one both have extAuthz: {SEPARATE_HOSTS}"));
@@ -293,7 +294,18 @@ impl TrafficPolicies {
 
     /// The policies that target a Gateway which weft does not serve, each with the reason.
     pub(super) fn without_target(&self, gateways: &[PlannedGateway]) -> Vec<(Key, String)> {
-        self.0.iter().filter_map(|(key, policy)| Some((key.clone(), policy.missing_target(gateways)?))).collect()
+        let is_missing = |key: &&Key| gateways.iter().all(|gateway| gateway.key() != **key);
+        let mut found = Vec::new();
+        for (key, policy) in &self.0 {
+            found.extend(
+                policy
+                    .gateways
+                    .iter()
+                    .find(is_missing)
+                    .map(|missing| (key.clone(), format!("{missing} is not a Gateway of weft"))),
+            );
+        }
+        found
     }
 
     /// The fault of a policy that another one of its Gateway contradicts.
@@ -301,8 +313,8 @@ impl TrafficPolicies {
         let own = policy.object.key();
         self.0.iter().filter(|(key, _)| **key != own).find_map(|(key, other)| {
             let gateway = policy.gateways.iter().find(|gateway| other.gateways.contains(gateway))?;
-            let field = policy.conflict(other)?;
-            let why = format!("{gateway} refuses all clients, because the TrafficPolicy {key} also has {field}");
+            let what = policy.conflict(other)?;
+            let why = format!("{gateway} refuses all clients, because the TrafficPolicy {key} also has {what}");
             Some(Fault::new("Conflicted", why))
         })
     }
@@ -316,16 +328,7 @@ impl Policy {
         if own.jwt.is_some() && other.jwt.is_some() {
             return Some("jwt: merge them".to_owned());
         }
-        if own.rate_limit.is_some() && other.rate_limit.is_some() {
-            return Some("rateLimit: keep one".to_owned());
-        }
         own.ext_authz.as_ref()?.conflicts_with(other.ext_authz.as_ref()?).then(|| format!("extAuthz: {SEPARATE_HOSTS}"))
-    }
-
-    fn missing_target(&self, gateways: &[PlannedGateway]) -> Option<String> {
-        let is_served = |key: &Key| gateways.iter().any(|gateway| gateway.key() == *key && gateway.refusal.is_none());
-        let missing = self.gateways.iter().find(|key| !is_served(key))?;
-        Some(format!("{missing} is not an accepted Gateway of weft"))
     }
 
     /// Why the policy is not in effect.
@@ -334,8 +337,9 @@ impl Policy {
             return Some(Fault::new("Invalid", why));
         }
 
-        if let Some(why) = self.missing_target(gateways) {
-            return Some(Fault::new("TargetNotFound", why));
+        let is_served = |key: &Key| gateways.iter().any(|gateway| gateway.key() == *key && gateway.refusal.is_none());
+        if let Some(key) = self.gateways.iter().find(|key| !is_served(key)) {
+            return Some(Fault::new("TargetNotFound", format!("{key} is not an accepted Gateway of weft")));
         }
         if self.used_by.is_empty() {
             return Some(Fault::new(

@@ -20,6 +20,8 @@ use crate::pod::annotations::{INJECT, SERVICE_NAME};
 use crate::pod::from_istio;
 
 pub(super) const NETWORKING: &str = "networking.istio.io";
+/// The class of Istio's Gateways and Ingresses.
+pub(super) const ISTIO_CLASS: &str = "istio";
 pub(super) const SECURITY: &str = "security.istio.io";
 
 const SECURITY_KINDS: [&str; 3] = ["AuthorizationPolicy", "PeerAuthentication", "RequestAuthentication"];
@@ -57,7 +59,7 @@ impl<'a> Input<'a> {
             mesh.add(document).map_err(|reason| ConvertError::Invalid { object: title(document), reason })?;
         }
         for document in &mut documents {
-            mesh.complete(document);
+            mesh.add_default_export(document);
         }
 
         let mut input = Self {
@@ -129,6 +131,10 @@ impl<'a> Input<'a> {
                 if matches!(object.spec["gatewayClassName"].as_str(), Some("istio" | "weft")) {
                     self.api_gateways.push(object);
                 }
+            }
+            ("networking.k8s.io", "Ingress") if has_class(document, ISTIO_CLASS) => {
+                let message = "give it the class weft; the policies of Istio's gateway will not apply to it";
+                self.remark(Severity::NotConverted, &title, "spec.ingressClassName", message);
             }
             ("", "Pod") => self.add_workload(kind, &object, document),
             (_, "CronJob") => self.add_workload(kind, &object, &object.spec["jobTemplate"]["spec"]["template"]),
@@ -356,6 +362,11 @@ fn in_order(objects: Vec<Value>, options: &Options) -> Result<Vec<Value>, Conver
         by_age.insert(format!("{age} {name}"), document);
     }
     Ok(by_age.into_values().collect())
+}
+
+pub(super) fn has_class(ingress: &Value, class: &str) -> bool {
+    ingress["spec"]["ingressClassName"] == class
+        || ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"] == class
 }
 
 fn title(document: &Value) -> String {

@@ -29,7 +29,7 @@ pub(super) struct MeshConfig {
     pub(super) trust_domains: Vec<String>,
     pub(super) extension_providers: Vec<Value>,
     /// The `exportTo` of the objects of a kind that have none.
-    default_exports: BTreeMap<&'static str, Value>,
+    default_exports: BTreeMap<&'static str, Vec<Value>>,
 }
 
 impl MeshConfig {
@@ -37,7 +37,7 @@ impl MeshConfig {
     pub(super) fn add(&mut self, document: &Value) -> Result<(), String> {
         let is_istios = text(&document["metadata"]["name"]).starts_with("istio");
         match text(&document["kind"]) {
-            "IstioOperator" if has_control_plane(&document["spec"]) => {
+            "IstioOperator" if has_control_plane(&document["spec"]) || document["spec"]["meshConfig"].is_object() => {
                 let spec = &document["spec"];
                 self.add_values(&spec["values"]);
                 self.add_mesh(&spec["values"]["meshConfig"]);
@@ -47,7 +47,7 @@ impl MeshConfig {
                     &spec["meshConfig"]["rootNamespace"],
                     &spec["values"]["meshConfig"]["rootNamespace"],
                     &spec["values"]["global"]["istioNamespace"],
-                    &spec["namespace"],
+                    if has_control_plane(spec) { &spec["namespace"] } else { &Value::Null },
                 ];
                 self.add_root(roots.into_iter().map(text).find(|name| !name.is_empty()))?;
             }
@@ -69,13 +69,18 @@ impl MeshConfig {
     }
 
     /// Gives an object the mesh's default for `exportTo`.
-    pub(super) fn complete(&self, document: &mut Value) {
+    pub(super) fn add_default_export(&self, document: &mut Value) {
         if let Some(default) = self.default_exports.get(text(&document["kind"]))
             && document["spec"].is_object()
             && items(&document["spec"]["exportTo"]).is_empty()
         {
-            document["spec"]["exportTo"] = default.clone();
+            document["spec"]["exportTo"] = if default.is_empty() { json!(["~"]) } else { json!(default) };
         }
+    }
+
+    /// Whether Services are visible only in some namespaces, unless an annotation exports them.
+    pub(super) fn hides_services(&self) -> bool {
+        self.default_exports.contains_key("ServiceEntry")
     }
 
     /// With the wrong root, a policy for the whole mesh would apply to one namespace.
@@ -98,8 +103,10 @@ impl MeshConfig {
         self.is_known = true;
         self.is_registry_only |= mesh["outboundTrafficPolicy"]["mode"] == "REGISTRY_ONLY";
         for (kind, setting) in EXPORT_SETTINGS {
-            if !items(&mesh[setting]).is_empty() && mesh[setting] != json!(["*"]) {
-                self.default_exports.insert(kind, mesh[setting].clone());
+            let listed = items(&mesh[setting]);
+            if !listed.is_empty() && !listed.contains(&json!("*")) {
+                let common = self.default_exports.entry(kind).or_insert_with(|| listed.to_vec());
+                common.retain(|name| listed.contains(name));
             }
         }
         if let Some(domain) = mesh["trustDomain"].as_str().filter(|domain| !domain.is_empty()) {
@@ -112,7 +119,7 @@ impl MeshConfig {
 
 /// An IstioOperator with the profile `empty` usually installs only gateways, for a mesh that another one configures.
 fn has_control_plane(spec: &Value) -> bool {
-    spec["profile"] != "empty" || spec["components"]["pilot"]["enabled"] == true || spec["meshConfig"].is_object()
+    spec["profile"] != "empty" || spec["components"]["pilot"]["enabled"] == true
 }
 
 /// The Deployments and Services of the ingress gateways that an IstioOperator lists, as `istioctl` would create them.
@@ -123,7 +130,9 @@ pub(super) fn installed_gateways(operator: &Value, root_namespace: &str) -> Vec<
     // The default profile has a gateway of its own, which the values can make private.
     let mut gateways = items(&spec["components"]["ingressGateways"]).to_vec();
     let is_default = |gateway: &Value| gateway["name"].as_str().is_none_or(|name| name == DEFAULT_GATEWAY);
-    if values.is_object() && has_control_plane(spec) && !gateways.iter().any(is_default) {
+    let has_default =
+        ["", "default", "demo", "preview"].contains(&text(&spec["profile"])) && values["enabled"] != false;
+    if has_default && values.is_object() && !gateways.iter().any(is_default) {
         gateways.push(json!({}));
     }
 

@@ -3,22 +3,20 @@
 use serde_json::{Value, json};
 
 use super::injection::ISTIO_PROXY;
-use super::input::text;
+use super::input::{ISTIO_CLASS, has_class, text};
 use super::{Conversion, ObjectName};
 use crate::gateway_api::ingress::CHART_CLASS;
 use crate::kubernetes::resource::{GATEWAY_API, INGRESS};
 use crate::names::INJECT_LABEL;
 use crate::pod::annotations;
 
-/// The class of Istio's Gateways and Ingresses.
-const ISTIO_CLASS: &str = "istio";
 const ISTIO_CONTAINERS: [&str; 3] = [ISTIO_PROXY, "istio-init", "istio-validation"];
 
 impl Conversion {
     /// The input after the resources and patches are applied, the namespaces are labelled, and Istio's proxies are gone.
     /// Objects without a namespace are in `namespace`.
     #[must_use]
-    pub fn moved(&self, input: Vec<Value>, namespace: &str) -> Vec<Value> {
+    pub fn objects_after_move(&self, input: Vec<Value>, namespace: &str) -> Vec<Value> {
         let named = |name: &String| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
         let mut objects = Vec::from_iter(self.meshed_namespaces.iter().map(named));
         objects.extend(input.into_iter().filter(|object| object["metadata"].is_object() && !stays_behind(object)));
@@ -61,9 +59,7 @@ impl Conversion {
 fn stays_behind(object: &Value) -> bool {
     let kind = text(&object["kind"]);
     if kind == INGRESS.kind {
-        let classes =
-            [&object["spec"]["ingressClassName"], &object["metadata"]["annotations"]["kubernetes.io/ingress.class"]];
-        return !classes.iter().any(|class| **class == ISTIO_CLASS || **class == CHART_CLASS);
+        return !has_class(object, CHART_CLASS);
     }
 
     let containers = object.pointer(pod_pointer(kind)).and_then(|pod| pod["spec"]["containers"].as_array());

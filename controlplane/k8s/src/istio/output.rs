@@ -1,6 +1,6 @@
 //! Collects the resources of a conversion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
@@ -23,6 +23,8 @@ pub(super) struct Output {
     resources: BTreeMap<String, Value>,
     /// The remarks that concern several of Istio's objects.
     pub(super) remarks: Vec<Remark>,
+    /// The ServiceEntries that the routes of Gateways have turned into Services.
+    pub(super) static_entries: BTreeSet<Key>,
 }
 
 impl Output {

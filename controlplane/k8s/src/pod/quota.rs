@@ -92,7 +92,8 @@ impl Limit {
             // The API server refuses a limit below the request.
             let request = &container["resources"]["requests"][resource];
             let amount = |value: &Value| value.as_str().and_then(quantity::parse).or(value.as_f64());
-            let limit = if amount(request) > amount(&limit) { request } else { &limit }.clone();
+            let is_too_low = amount(request).zip(amount(&limit)).is_some_and(|(request, limit)| request > limit);
+            let limit = if is_too_low { request.clone() } else { limit.clone() };
 
             let limits = ["resources", "limits"].into_iter().try_fold(container, |parent, field| {
                 Some(parent.as_object_mut()?.entry(field).or_insert_with(|| json!({})))

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::proposal::stand_in;
-use super::{Prediction, Proposal};
+use super::{Existing, Prediction, Proposal};
 use crate::config::kinds::CUSTOM_KINDS;
 use crate::gateway_api::{Certificates, needed_certificates};
 use crate::http::Error;
@@ -29,10 +29,11 @@ pub async fn in_cluster(
 }
 
 pub(crate) async fn in_installation(
-    Installation { kubernetes, settings }: &Installation<'_>,
+    installation: &Installation<'_>,
     proposed: Vec<Value>,
     namespace: &str,
 ) -> Result<Vec<Prediction>, Error> {
+    let Installation { kubernetes, settings } = installation;
     let mut kinds = vec![NAMESPACE, SERVICE, SERVICE_ACCOUNT, POD, DEPLOYMENT, STATEFUL_SET, DAEMON_SET, CRON_JOB];
     kinds.extend(
         ROUTING_KINDS.into_iter().chain([REFERENCE_GRANT]).chain(CUSTOM_KINDS.iter().map(|kind| kind.resource)),
@@ -41,9 +42,10 @@ pub(crate) async fn in_installation(
         kinds.extend([INGRESS, INGRESS_CLASS]);
     }
 
-    let mut existing = Vec::new();
+    let refused_hosts = installation.report().await.ok().flatten().and_then(|report| report.refused_hosts);
+    let mut existing = Existing { objects: Vec::new(), refused_hosts };
     for kind in kinds {
-        kubernetes.list_documents(&kind, "", &mut existing).await?;
+        kubernetes.list_documents(&kind, "", &mut existing.objects).await?;
     }
     let proposal = Proposal::new(settings.clone(), existing, proposed, namespace)?;
 

@@ -25,7 +25,7 @@ use weft_state::{State, StateView};
 
 pub use fetch::in_cluster;
 pub(crate) use fetch::in_installation;
-pub(crate) use proposal::{Proposal, default_settings};
+pub(crate) use proposal::{Existing, Proposal, default_settings};
 
 use self::proposal::{Injected, Workload};
 use crate::config::Plan;
@@ -66,7 +66,7 @@ pub fn without_cluster(objects: Vec<Value>, namespace: &str, weft_namespace: &st
     let mut settings = default_settings(weft_namespace)?;
     settings.gateways.ingress.get_or_insert_default();
 
-    let proposal = Proposal::new(settings, Vec::new(), objects, namespace)?;
+    let proposal = Proposal::new(settings, Existing::default(), objects, namespace)?;
     Ok(proposal.predict(&proposal.given_certificates()?))
 }
 
@@ -111,7 +111,7 @@ impl Proposal {
         }
 
         for (key, why) in planned.policies_without_target() {
-            let details = vec![format!("{why}, so the policy restricts nothing there: correct targetRefs")];
+            let details = vec![format!("{why}, so the policy has no effect there: correct targetRefs")];
             let kind = TRAFFIC_POLICY.kind.to_owned();
             predictions.push(Prediction { outcome: Outcome::Open, kind, name: key.to_string(), details });
         }
@@ -167,7 +167,7 @@ impl<'a> Servers<'a> {
         for service in called {
             if !authz::may_call(&view, self.default_policy(), identity, &service.as_str().into()) {
                 faults.push(format!(
-                    "no resource allows the gateway to call {service}: add the source {{name: {name}, namespace: \
+                    "no resource allows the gateway to call {service}: if it should, add the source {{name: {name}, namespace: \
                      {namespace}, action: allow}} to its ServiceIntentions"
                 ));
             }

@@ -1,14 +1,15 @@
 //! The cluster after proposed objects were applied, and after each workload has started a new pod.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use weft_model::config_entry::InlineCertificate;
 use weft_model::settings::Release;
 
-use super::ingresses::host_records;
 use crate::cluster::Cluster;
 use crate::config::entries::Stored;
 use crate::config::kinds::GROUP;
@@ -16,7 +17,7 @@ use crate::gateway_api::ingress::CHART_CLASS;
 use crate::gateway_api::{Certificates, needed_certificates};
 use crate::http::Error;
 use crate::kubernetes::api::{PodObject, PodSpec};
-use crate::kubernetes::resource::{GATEWAY_API, INGRESS, INGRESS_CLASS, SECRET};
+use crate::kubernetes::resource::{GATEWAY_API, INGRESS, SECRET};
 use crate::kubernetes::{Key, Object};
 use crate::lenient;
 use crate::names::{GATEWAY_CONTROLLER, GATEWAY_LABEL, INGRESS_CONTROLLER, INJECT_LABEL};
@@ -29,6 +30,14 @@ const CLUSTER_KINDS: [&str; 3] = ["Namespace", "GatewayClass", "IngressClass"];
 
 /// Proposed objects are newer than all that exist.
 const FAR_FUTURE_SECONDS: i64 = 100_000_000_000;
+
+/// What a cluster has before the proposal.
+#[derive(Default)]
+pub(crate) struct Existing {
+    pub(crate) objects: Vec<Value>,
+    /// The hosts that the controller refuses, as `NAMESPACE/HOST`, if it has reported them.
+    pub(crate) refused_hosts: Option<BTreeSet<String>>,
+}
 
 pub(crate) struct Proposal {
     pub(super) settings: Settings,
@@ -72,18 +81,18 @@ impl Proposal {
     /// Ingress gets a class of weft.
     pub(crate) fn new(
         mut settings: Settings,
-        existing: Vec<Value>,
+        existing: Existing,
         proposed: Vec<Value>,
         namespace: &str,
     ) -> Result<Self, Error> {
         let serves_ingresses = settings.gateways.ingress.is_some();
-        let stored = host_records(&settings, &existing_ingresses(&existing)?, &Stored::new());
+        let stored = existing.host_records(&settings)?;
         if proposed.iter().any(|document| document["kind"] == INGRESS.kind) {
             settings.gateways.ingress.get_or_insert_default();
         }
 
         let mut objects = BTreeMap::<(String, Key), Object>::new();
-        let all = installed(&settings).into_iter().chain(existing).chain(proposed);
+        let all = installed(&settings).into_iter().chain(existing.objects).chain(proposed);
         for (position, document) in (0..).zip(all.filter(is_known)) {
             let (kind, mut object) = as_created(document, namespace, position)?;
             let key = (kind, object.key());
@@ -167,7 +176,9 @@ impl Proposal {
             Err(why) => Injected::Refused(why),
             Ok(Injection { pod: None, warnings }) => Injected::WithoutProxy(match warnings.into_iter().next() {
                 Some(why) => why,
-                None if is_in_mesh => format!("its pods opt out of the mesh: set {} to true", annotations::INJECT),
+                None if is_in_mesh => {
+                    format!("its pods opt out of the mesh, so no policy applies while {} is false", annotations::INJECT)
+                }
                 None => format!("its namespace is outside the mesh: label it {INJECT_LABEL}=enabled"),
             }),
             Ok(Injection { pod: Some(pod), .. }) => {
@@ -178,16 +189,6 @@ impl Proposal {
         };
         self.workloads.push(Workload { kind, key, injected });
     }
-}
-
-fn existing_ingresses(existing: &[Value]) -> Result<Cluster, Error> {
-    let mut cluster = Cluster::default();
-    let kinds = [INGRESS.kind, INGRESS_CLASS.kind];
-    for document in existing.iter().filter(|document| kinds.iter().any(|kind| document["kind"] == *kind)) {
-        let (kind, object) = as_created(document.clone(), "", 0)?;
-        cluster.add(&kind, object);
-    }
-    Ok(cluster)
 }
 
 fn service_of(pod: &PodObject, around: Surroundings<'_>, cluster: &Cluster) -> Result<Injected, String> {
@@ -232,8 +233,13 @@ fn is_known(document: &Value) -> bool {
 }
 
 /// The kind of an object, and the object with the fields that the API server fills in.
-fn as_created(mut document: Value, namespace: &str, position: u32) -> Result<(String, Object), Error> {
+pub(super) fn as_created(mut document: Value, namespace: &str, position: u32) -> Result<(String, Object), Error> {
     let kind = document["kind"].as_str().unwrap_or_default().to_owned();
+    if kind == SECRET.kind {
+        encode_string_data(&mut document);
+    }
+    let has_wildcard = kind == INGRESS.kind && has_wildcard_host(&document);
+
     let metadata = &mut document["metadata"];
     let name = metadata["name"].clone();
     lenient::fill_empty_values(metadata);
@@ -244,7 +250,8 @@ fn as_created(mut document: Value, namespace: &str, position: u32) -> Result<(St
         metadata["namespace"] = namespace.into();
     }
     if metadata["creationTimestamp"].is_null() {
-        let created = jiff::Timestamp::from_second(FAR_FUTURE_SECONDS + i64::from(position));
+        // The objects of one apply usually have the same age, and the controller may see a wildcard first.
+        let created = jiff::Timestamp::from_second(FAR_FUTURE_SECONDS - i64::from(has_wildcard));
         metadata["creationTimestamp"] = json!(created.unwrap_or(jiff::Timestamp::MAX));
     }
 
@@ -265,6 +272,21 @@ fn as_created(mut document: Value, namespace: &str, position: u32) -> Result<(St
         }
     }
     Ok((kind, object))
+}
+
+fn encode_string_data(secret: &mut Value) {
+    let plain: BTreeMap<String, String> = lenient::decode(&secret["stringData"]);
+    if !secret["data"].is_object() {
+        secret["data"] = json!({});
+    }
+    for (key, text) in plain {
+        secret["data"][key] = STANDARD.encode(text).into();
+    }
+}
+
+fn has_wildcard_host(ingress: &Value) -> bool {
+    let mut rules = ingress["spec"]["rules"].as_array().into_iter().flatten();
+    rules.any(|rule| rule["host"].as_str().is_some_and(|host| host.starts_with('*')))
 }
 
 /// The pod that an object would create. `None` for other objects, and for those whose owner stands for them.

@@ -184,7 +184,7 @@ objects:
       tls: [{secretName: site}]
       rules: [{host: "*.a.test", http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
 status:
-  lost: 'the host "lost.a.test" has no HTTPS: the Secret shop/missing does not exist'
+  lost: 'the host "lost.a.test" has no HTTPS: the Secret shop/missing does not exist, or the Ingresses of the namespace name over 64 CAs'
 requests:
   GET staff.a.test:443/ sni=staff.a.test: cart with a certificate
   GET staff.a.test:443/ sni=x.a.test: 421
@@ -301,6 +301,23 @@ objects:
       tls: [{secretName: site}]
       rules: [{host: "staff.test", http: {paths: [{path: "/open", pathType: Prefix, backend: {service: {name: far, port: {number: 80}}}}]}}]
   - kind: Ingress
+    name: other/handshake
+    annotations:
+      nginx.ingress.kubernetes.io/auth-tls-secret: "shop/clients"
+    spec: {ingressClassName: weft, tls: [{secretName: site}], rules: [{host: bare.test}]}
+  - kind: Ingress
+    name: other/behind
+    spec:
+      ingressClassName: weft
+      rules: [{host: bare.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: far, port: {number: 80}}}}]}}]
+  - kind: Ingress
+    name: bypass
+    annotations:
+      nginx.ingress.kubernetes.io/auth-url: "https://bare.test/auth"
+    spec:
+      ingressClassName: weft
+      rules: [{host: bypass.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
+  - kind: Ingress
     name: app0
     annotations:
       nginx.ingress.kubernetes.io/auth-url: "http://far.other.svc/open"
@@ -358,6 +375,7 @@ objects:
       rules: [{host: "a7.test", http: {paths: [{path: "/", pathType: Prefix, backend: {service: {name: web, port: {number: 80}}}}]}}]
 requests:
   GET a0.test/: web after far far.other.svc/open
+  GET bypass.test/: 500
   GET a1.test/: 500
   GET a2.test/: 500
   GET a3.test/: 500
@@ -456,7 +474,7 @@ objects:
       ingressClassName: weft
       rules: [{host: b.test, http: {paths: [{path: /, pathType: Prefix, backend: {service: {name: remote, port: {number: 81}}}}]}}]
   - {kind: Service, name: local, spec: {type: ExternalName, externalName: web.shop.svc, ports: [{port: 81, targetPort: 80}]}}
-  - {kind: Service, name: outside, spec: {type: ExternalName, externalName: db.example, ports: [{port: 81, targetPort: 80}]}}
+  - {kind: Service, name: outside, spec: {type: ExternalName, externalName: web.shop.svc.partner.example, ports: [{port: 81, targetPort: 80}]}}
   - kind: Ingress
     name: near
     spec:

@@ -111,12 +111,12 @@ async fn a_listener_limits_the_chain_of_a_client(proxy: ProxyKind, _: ProxyKind)
     route(&agent, "staff", json!({ "Rules": [rule("prefix", "/", "web")] })).await;
     let _gateway = proxy.gateway(&scratch, &agent, "api", "edge", free_port(), &[]).await;
 
-    let department = root.below("department");
+    let department = root.intermediate("department");
     let mut ann = department.issue("ann");
     ann.chain += &department.pem;
     until_ok("one intermediate CA is accepted", 5 * SECOND, async || get_as(port, "a.test", Some(&ann)).await).await;
 
-    let team = department.below("team");
+    let team = department.intermediate("team");
     let mut bob = team.issue("bob");
     bob.chain.extend([team.pem, department.pem]);
     get_as(port, "a.test", Some(&bob)).await.unwrap_err();

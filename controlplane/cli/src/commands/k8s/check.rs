@@ -107,7 +107,9 @@ impl Check {
         let predictions = predictions.map_err(Failure::new)?;
 
         match self.format.format {
-            Format::Pretty if predictions.is_empty() => tell!("There is no entrance, and no workload in the mesh"),
+            Format::Pretty if predictions.is_empty() => {
+                tell!("There is no Gateway or Ingress, and no workload in the mesh")
+            }
             Format::Pretty => output::print(&predictions_text(&predictions))?,
             Format::Json => output::print_json(&predictions.iter().map(prediction_row).collect())?,
         }

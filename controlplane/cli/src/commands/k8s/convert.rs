@@ -22,7 +22,7 @@ const INCOMPLETE: u8 = 2;
 /// cluster. It lists each field that it cannot convert and exits with 2. Calls that depend on an unconverted part
 /// of a security policy are denied, but restrictions in Envoy filters are only reported.
 ///
-/// The remarks end with a prediction for each entrance and workload after the move: it works, is closed, or is open to all
+/// The remarks end with a prediction for each gateway, route and workload after the move: it works, is closed, or is open to all
 /// callers.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -92,7 +92,7 @@ impl Convert {
         tell!("Istio resources converted completely: {} of {}", conversion.converted, conversion.read);
         tell!("Results: {}", conversion.summary());
 
-        match self.predict(kubernetes.as_ref(), conversion.moved(objects, &self.namespace)).await {
+        match self.predict(kubernetes.as_ref(), conversion.objects_after_move(objects, &self.namespace)).await {
             Ok(predictions) if predictions.is_empty() => {}
             Ok(predictions) => tell!("{}", predictions_text(&predictions).trim_end()),
             Err(why) => tell!("There are no predictions: {}", output::printable(&why)),

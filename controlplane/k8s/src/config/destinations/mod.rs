@@ -324,7 +324,7 @@ impl<'a> Destinations<'a> {
         let fault = if let Some(name) = self.annotated(service) {
             return self.check_name(service, name);
         } else if service.spec.kind == ServiceType::ExternalName {
-            Some("it is an ExternalName, which can lead anywhere: name the Service behind it, or use a terminating gateway".to_owned())
+            Some("it is an ExternalName, which can lead anywhere: name the Service behind it (for an Ingress, NAME.NAMESPACE.svc as its externalName works too), or use a terminating gateway".to_owned())
         } else {
             let is_empty =
                 self.members(service, port).is_empty() && self.plain_backends(service, port).next().is_none();

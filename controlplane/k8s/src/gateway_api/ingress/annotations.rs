@@ -210,12 +210,8 @@ impl Options {
     /// Whether the Ingress refuses any requests.
     pub(super) fn restricts(&self) -> bool {
         let has_policy = self.auth_url.is_some() || self.rate_limit.is_some();
-        has_policy || self.restricts_hosts() || !self.faults.is_empty() || !self.sources().is_open()
-    }
-
-    /// Whether it also refuses requests for the other Ingresses of its hosts.
-    pub(super) const fn restricts_hosts(&self) -> bool {
-        self.closes_hosts || matches!(self.host_tls.clients, Clients::Verified { .. })
+        let needs_certificate = matches!(self.host_tls.clients, Clients::Verified { .. });
+        has_policy || needs_certificate || !self.faults.is_empty() || !self.sources().is_open()
     }
 
     pub(super) fn cors(&self, ingress: &Ingress) -> Option<RouteCors> {

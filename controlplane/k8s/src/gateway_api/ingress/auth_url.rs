@@ -3,6 +3,7 @@
 use weft_model::config_entry::RouteAuthorization;
 use weft_model::{Faults, GoDuration};
 
+use super::host_tls::Clients;
 use super::hosts::Class;
 use super::paths::{Path, Translated};
 use super::values::{Invalid, Url, Values, list, service_in_dns, template, url};
@@ -100,8 +101,7 @@ impl AuthUrl {
                  use a URL such as http://NAME.NAMESPACE.svc.cluster.local:PORT{path}"
             )
         };
-        let serving = paths_of(class, named).filter(|(_, candidate)| candidate.may_cover(path));
-        let (other, found) = serving.min_by_key(|(_, candidate)| candidate.matching.precedence).ok_or_else(unknown)?;
+        let (other, found) = serving_path(class, named, path).ok_or_else(unknown)?;
 
         // Only the host's own namespace may skip the restrictions that the host has as a whole.
         let is_own = other.ingress.namespace() == namespace;
@@ -139,17 +139,22 @@ fn paths_of<'a>(class: Class<'a>, host: &'a str) -> impl Iterator<Item = (&'a Tr
     paths.filter(move |(_, path)| path.host == host)
 }
 
+fn serving_path<'a>(class: Class<'a>, host: &'a str, path: &str) -> Option<(&'a Translated<'a>, &'a Path<'a>)> {
+    let covering = paths_of(class, host).filter(|(_, candidate)| candidate.may_cover(path));
+    covering.min_by_key(|(_, candidate)| candidate.matching.precedence)
+}
+
 /// The path of an Ingress through which anybody can send a request for `path` to its backend, unchanged.
 fn open_path<'a>(class: Class<'a>, host: &'a str, path: &str) -> Option<&'a Path<'a>> {
     // A check is not normalized, and a client chooses the values of its variables.
     let is_ambiguous = path.contains(['{', '%', ';', '\\', '#']) || path.contains("/.") || path.contains("//");
-    let is_host_restricted = paths_of(class, host).any(|(ingress, _)| ingress.options.restricts_hosts());
-    if is_ambiguous || is_host_restricted {
+    let served = class.hosts.get(host)?;
+    let admits_anybody = served.tls(class.all).is_ok_and(|tls| !matches!(tls.clients, Clients::Verified { .. }));
+    if is_ambiguous || !admits_anybody || served.check_restrictions(host, class.all).is_err() {
         return None;
     }
 
-    let covering = paths_of(class, host).filter(|(_, candidate)| candidate.may_cover(path));
-    let (ingress, found) = covering.min_by_key(|(_, candidate)| candidate.matching.precedence)?;
+    let (ingress, found) = serving_path(class, host, path)?;
     let mut restricted = paths_of(class, host).filter(|(other, _)| other.options.restricts());
     let is_overridden =
         restricted.any(|(_, other)| other.may_resemble(path) && other.matching.precedence <= found.matching.precedence);

@@ -7,8 +7,9 @@ use crate::gateway_api::listeners::{CIPHER_SUITES_OPTION, MIN_VERSION_OPTION};
 use crate::kubernetes::api::ClientCa;
 use crate::kubernetes::{Key, Labels};
 
-/// The default of ingress-nginx for the number of intermediate CAs, and the most that the built-in proxy accepts.
+/// The default of ingress-nginx for the number of intermediate CAs.
 const INTERMEDIATES: u32 = 1;
+/// The built-in proxy accepts no longer chains.
 const INTERMEDIATES_MAX: u32 = 14;
 
 /// What an Ingress demands from the TLS handshakes of all clients of its hosts.

@@ -4,15 +4,17 @@
 //! Ingress of another namespace could take the host by an edit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::json;
 use weft_model::config_entry::Kind;
 
 use super::host_tls::{Clients, HostTls};
 use super::paths::Translated;
-use crate::config::entries::Entries;
+use crate::config::entries::{Entries, EntryKey};
 use crate::gateway_api::hostnames::covers;
 use crate::kubernetes::Key;
+use crate::kubernetes::api::Ingress;
 use crate::names;
 
 /// The most hosts of a class. One config entry lists the listeners of all hosts with TLS.
@@ -56,14 +58,11 @@ pub(super) fn assign<'a>(
     all: &[Translated<'a>],
     faults: &mut [Vec<String>],
 ) -> Hosts<'a> {
-    let record = |host: &str| format!("{prefix}_host-{}", names::digest(host, 24));
-    let source = |namespace: &str| format!("the Ingresses of {namespace}");
-
     let mut claims = Vec::new();
     for (position, translated) in all.iter().enumerate() {
         let namespace = translated.ingress.namespace();
         for host in translated.ingress.hosts() {
-            let is_new = !entries.is_written_by(Some(&(Kind::ServiceDefaults, record(host))), &source(namespace));
+            let is_new = !entries.is_written_by(Some(&record_key(prefix, host)), &source(namespace));
             claims.push((is_new, position, namespace, host));
         }
     }
@@ -88,13 +87,41 @@ pub(super) fn assign<'a>(
     }
 
     for (name, host) in &hosts {
-        let fields = json!({"Meta": {weft_policy::lint::IGNORE_META: "unknown-service"}});
-        // Without its record, a host belongs to the oldest Ingress.
-        let _ = entries.add(Kind::ServiceDefaults, &record(name), &source(host.namespace), fields);
+        record(entries, prefix, &Key::new(host.namespace, name));
     }
 
     close_refused(&mut hosts, &refused);
     hosts
+}
+
+/// Adds the entry that records the namespace of a host.
+pub(super) fn record(entries: &mut Entries<'_>, prefix: &str, host: &Key) {
+    let (kind, name) = record_key(prefix, &host.name);
+    let fields = json!({"Meta": {weft_policy::lint::IGNORE_META: "unknown-service"}});
+    // Without its record, a host belongs to the oldest Ingress.
+    let _ = entries.add(kind, &name, &source(&host.namespace), fields);
+}
+
+/// The hosts of Ingresses that the plan does not record for their namespaces.
+pub(super) fn refused(entries: &Entries<'_>, prefix: &str, ingresses: &[Arc<Ingress>]) -> Vec<Key> {
+    let mut refused = Vec::new();
+    for ingress in ingresses {
+        for host in ingress.hosts() {
+            let recorded = entries.wanted.get(&record_key(prefix, host));
+            if recorded.is_none_or(|entry| entry.source != source(ingress.namespace())) {
+                refused.push(Key::new(ingress.namespace(), host));
+            }
+        }
+    }
+    refused
+}
+
+fn record_key(prefix: &str, host: &str) -> EntryKey {
+    (Kind::ServiceDefaults, format!("{prefix}_host-{}", names::digest(host, 24)))
+}
+
+fn source(namespace: &str) -> String {
+    format!("the Ingresses of {namespace}")
 }
 
 impl<'a> Quota<'a> {
@@ -143,7 +170,8 @@ fn close_refused<'a>(hosts: &mut Hosts<'a>, refused: &[(&'a str, &'a str)]) {
     }
 }
 
-fn wildcard_of(name: &str) -> String {
+/// The wildcard of an Ingress that covers a host.
+pub(crate) fn wildcard_of(name: &str) -> String {
     format!("*.{}", name.split_once('.').unwrap_or_default().1)
 }
 
@@ -151,6 +179,28 @@ impl Host<'_> {
     /// Whether the class has no room for the host.
     pub(super) const fn is_refused(&self) -> bool {
         self.ingresses.is_empty()
+    }
+
+    /// Whether an Ingress makes nginx read all paths of the host as regular expressions, which ignore case.
+    pub(super) fn has_patterns(&self, all: &[Translated<'_>]) -> bool {
+        self.ingresses.iter().any(|position| all[*position].options.uses_regex)
+    }
+
+    /// Fails if an Ingress may restrict requests that weft cannot tell from the others of the host.
+    pub(super) fn check_restrictions(&self, name: &str, all: &[Translated<'_>]) -> Result<(), String> {
+        let ingresses = || self.ingresses.iter().map(|position| &all[*position]);
+        if let Some(closing) = ingresses().find(|translated| translated.options.closes_hosts) {
+            let why = closing.options.faults.join(", and ");
+            return Err(format!("the Ingress {} may restrict the whole host: {why}", closing.ingress.key()));
+        }
+
+        // As text, the paths of such an Ingress would miss their requests.
+        if self.has_patterns(all)
+            && let Some(unclear) = ingresses().find(|translated| translated.restricts_pattern(name))
+        {
+            return Err(format!("the Ingress {} needs use-regex for its paths", unclear.ingress.key()));
+        }
+        Ok(())
     }
 
     /// What the Ingresses demand from the handshakes of the host's clients.

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use weft_model::config_entry::ApiGatewayTls;
 
-use super::certificates::Needed;
+use super::certificates::{AUTHORITIES_MAX, Needed};
 use super::entrances::Fidelity;
 use super::gateway::PlannedGateway;
 use super::hostnames::{covers, specificity};
@@ -45,6 +45,7 @@ use crate::names::INGRESS_CONTROLLER;
 use crate::pod::Program;
 use crate::settings::Settings;
 use host_tls::{Clients, HostTls};
+pub(crate) use hosts::wildcard_of;
 use hosts::{Class, Host, Hosts};
 use paths::Translated;
 use routes::{Compiler, HostRoutes};
@@ -66,6 +67,8 @@ pub(super) struct PlannedClass {
     /// The position of the class's Gateway among all planned ones.
     pub(super) gateway: usize,
     pub(super) ingresses: Vec<PlannedIngress>,
+    /// The hosts that a namespace names and does not get.
+    pub(super) refused_hosts: Vec<Key>,
 }
 
 pub(super) struct PlannedIngress {
@@ -132,7 +135,7 @@ pub(super) fn secrets(settings: &Settings, cluster: &Cluster) -> Vec<Needed> {
                 }
             }
             if let Clients::Verified { ca, .. } = annotations::Options::read(&ingress).host_tls.clients
-                && of_namespace.len() < 2 * hosts::HOSTS_MAX
+                && of_namespace.iter().filter(|secret| secret.is_authority).count() < AUTHORITIES_MAX
             {
                 of_namespace.insert(needed(ca.secret, true));
             }
@@ -149,9 +152,10 @@ pub(super) fn plan(
 ) -> Vec<PlannedClass> {
     let mut planned = Vec::new();
     for class in classes(planner.cluster) {
-        let ingresses = of_class(planner.settings, planner.cluster, class);
-        let (gateway, ingresses) = plan_class(planner, certificates, class, &ingresses);
-        planned.push(PlannedClass { object: Arc::clone(class), gateway: gateways.len(), ingresses });
+        let of_class = of_class(planner.settings, planner.cluster, class);
+        let (gateway, ingresses) = plan_class(planner, certificates, class, &of_class);
+        let refused_hosts = hosts::refused(planner.entries, &prefix(planner.settings, class), &of_class);
+        planned.push(PlannedClass { object: Arc::clone(class), gateway: gateways.len(), ingresses, refused_hosts });
         gateways.push(gateway);
     }
     planned
@@ -207,6 +211,23 @@ pub(crate) fn record_hosts(settings: &Settings, cluster: &Cluster, entries: &mut
         let all: Vec<_> = ingresses.iter().map(|ingress| Translated::new(ingress)).collect();
         let mut faults = vec![Vec::new(); all.len()];
         hosts::assign(entries, &prefix(settings, class), hosts::HOSTS_MAX, &all, &mut faults);
+    }
+}
+
+/// Adds the same entries as the controller has, after it has reported these hosts as refused.
+pub(crate) fn record_served(
+    settings: &Settings,
+    cluster: &Cluster,
+    refused: &BTreeSet<String>,
+    entries: &mut Entries<'_>,
+) {
+    for class in classes(cluster) {
+        for ingress in of_class(settings, cluster, class) {
+            let hosts = ingress.hosts().into_iter().map(|host| Key::new(ingress.namespace(), host));
+            for host in hosts.filter(|host| !refused.contains(&host.to_string())) {
+                hosts::record(entries, &prefix(settings, class), &host);
+            }
+        }
     }
 }
 

@@ -87,7 +87,7 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         support: Carried,
         names: "limit-rps limit-rpm limit-burst-multiplier",
-        effect: "[limit the requests of each client](gateways.md#a-rate-limit-for-each-client), with status 429 instead of 503",
+        effect: "[limit the requests of each client](gateways.md#a-rate-limit-for-each-client) at each gateway pod, with status 429 instead of 503",
     },
     Row {
         support: Carried,

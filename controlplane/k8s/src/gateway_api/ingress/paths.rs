@@ -132,12 +132,12 @@ impl<'a> Translated<'a> {
             PathType::Prefix | PathType::Other(_) => (BY_LENGTH, prefix(path)),
         };
 
-        // As in ingress-nginx, a target that equals the path changes nothing.
         if let Some(target) = &self.options.rewrite
             && filters.redirect.is_none()
         {
             let whole = format!("^{pattern}$");
             filters.redirect = target.redirect(whole.clone());
+            // As in ingress-nginx, a target that equals the path changes nothing.
             if filters.redirect.is_none() && target.path != path {
                 filters.destination.regex_rewrite = Some(target.rewrite(whole));
             }

@@ -18,7 +18,8 @@ impl RewriteTarget {
         let mut path = value;
         if let Some(rest) = value.strip_prefix("https://").or(value.strip_prefix("http://")) {
             path = rest.find(['/', '?', '$']).map_or("", |start| &rest[start..]);
-            origin = Some(RouteRedirect { status: 302, ..at_origin(&url(&value[..value.len() - path.len()])?) });
+            let fixed = url(&value[..value.len() - path.len()]).map_err(|_| "must have a fixed host".to_owned())?;
+            origin = Some(RouteRedirect { status: 302, ..at_origin(&fixed) });
         }
 
         // Proxies keep the request's query by themselves, unless a fixed one replaces it.

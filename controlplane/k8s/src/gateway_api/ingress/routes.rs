@@ -82,17 +82,9 @@ impl Compiler<'_, '_, '_, '_> {
         }
 
         let all = self.class.all;
-        let ingresses = || host.ingresses.iter().map(|position| &all[*position]);
-        if let Some(closing) = ingresses().find(|translated| translated.options.closes_hosts) {
-            let why = closing.options.faults.join(", and ");
-            return Err(format!("the Ingress {} may restrict the whole host: {why}", closing.ingress.key()));
-        }
+        host.check_restrictions(name, all)?;
         // Regular expressions ignore case, so they would otherwise take `/ADMIN` from a restricted `/admin`.
-        let ignores_case = ingresses().any(|translated| translated.options.uses_regex);
-        // ingress-nginx then reads all paths of the host as expressions. As text, they would miss their requests.
-        if ignores_case && let Some(unclear) = ingresses().find(|translated| translated.restricts_pattern(name)) {
-            return Err(format!("the Ingress {} needs use-regex for its paths", unclear.ingress.key()));
-        }
+        let ignores_case = host.has_patterns(all);
 
         let tls = host.tls(all)?;
         if !has_tls && tls != HostTls::default() {

@@ -126,10 +126,10 @@ pub(super) fn url(value: &str) -> Result<Url, String> {
     Ok(Url { is_https: scheme == "https", host: host.to_lowercase(), port, path: path.to_owned() })
 }
 
-/// The Service that a host of the form `NAME.NAMESPACE.svc…` names.
+/// The Service that a host names as `NAME.NAMESPACE.svc`, with or without the usual domain of a cluster.
 pub(super) fn service_in_dns(host: &str) -> Option<Key> {
-    match host.split('.').collect::<Vec<_>>()[..] {
-        [name, namespace, "svc", ..] => Some(Key::new(namespace, name)),
+    match host.trim_end_matches('.').split('.').collect::<Vec<_>>()[..] {
+        [name, namespace, "svc"] | [name, namespace, "svc", _, "local"] => Some(Key::new(namespace, name)),
         _ => None,
     }
 }

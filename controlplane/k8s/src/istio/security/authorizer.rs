@@ -14,17 +14,17 @@ use crate::lenient;
 const DEFAULT_TIMEOUT: &str = "600s";
 /// Only tells oauth2-proxy where to send a browser after the login, so no decision depends on it.
 const REDIRECT_HEADER: &str = "x-auth-request-redirect";
-/// The headers with which a Gateway describes each request to its authorization service.
-const SET_BY_GATEWAYS: [&str; 9] = [
-    "x-forwarded-method",
-    "x-forwarded-proto",
-    "x-forwarded-host",
-    "x-forwarded-uri",
-    "x-forwarded-for",
-    "x-original-method",
-    "x-original-uri",
-    "x-original-url",
-    "x-real-ip",
+/// The headers with which a Gateway describes each request to its authorization service, and their values in Istio.
+const SET_BY_GATEWAYS: [(&str, &str); 9] = [
+    ("x-forwarded-method", "%REQ(:method)%"),
+    ("x-original-method", "%REQ(:method)%"),
+    ("x-forwarded-proto", "%REQ(:scheme)%"),
+    ("x-forwarded-host", "%REQ(:authority)%"),
+    ("x-forwarded-uri", "%REQ(:path)%"),
+    ("x-original-uri", "%REQ(:path)%"),
+    ("x-original-url", "%REQ(:scheme)%://%REQ(:authority)%%REQ(:path)%"),
+    ("x-forwarded-for", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"),
+    ("x-real-ip", "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"),
 ];
 
 #[derive(Clone, PartialEq)]
@@ -192,8 +192,7 @@ impl Authorizer {
     pub(super) fn for_gateways(&self) -> Result<Value, String> {
         let settings = &self.settings;
         let added = settings.include_additional_headers_in_check.iter();
-        let lost = added
-            .filter(|(name, value)| !SET_BY_GATEWAYS.contains(&name.to_lowercase().as_str()) && !is_copy(name, value));
+        let lost = added.filter(|(name, value)| !is_set_by_gateways(name, value));
         refuse_added(lost.map(|(name, _)| name))?;
 
         let Location::Service(key) = &self.location else {
@@ -240,6 +239,13 @@ impl Location {
 fn is_copy(name: &str, value: &str) -> bool {
     let is_scheme = name.eq_ignore_ascii_case("x-forwarded-proto") && value.eq_ignore_ascii_case("%REQ(:scheme)%");
     is_scheme || value.eq_ignore_ascii_case(&format!("%REQ({name})%"))
+}
+
+/// A fixed scheme stands for a load balancer that ends TLS, whose header a Gateway can trust instead.
+fn is_set_by_gateways(name: &str, value: &str) -> bool {
+    let is_same = |(own, meaning): &(&str, &str)| name.eq_ignore_ascii_case(own) && value.eq_ignore_ascii_case(meaning);
+    let is_scheme = name.eq_ignore_ascii_case("x-forwarded-proto") && value == "https";
+    is_scheme || is_copy(name, value) || SET_BY_GATEWAYS.iter().any(is_same)
 }
 
 /// A client could forge a header that Istio sets for the check and weft does not.

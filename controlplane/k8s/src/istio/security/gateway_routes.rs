@@ -60,7 +60,14 @@ pub(super) fn restrict(gateway: &Gateway, applied: &Applied<'_>, report: &dyn Fn
 }
 
 fn are_parts_of_one_route(key: &Key, other: &Key) -> bool {
-    key.namespace == other.namespace && key.name.split(PART).next() == other.name.split(PART).next()
+    key.namespace == other.namespace && without_part(&key.name) == without_part(&other.name)
+}
+
+fn without_part(name: &str) -> &str {
+    match name.rsplit_once(PART) {
+        Some((first, number)) if number.len() == 3 && number.parse::<u16>().is_ok() => first,
+        Some(_) | None => name,
+    }
 }
 
 /// `others` are the other routes of the same listener.
@@ -83,22 +90,12 @@ fn restrict_route(
             continue;
         }
 
-        let mut guarded = Vec::new();
-        if of_owners.is_empty() {
-            let of_host = for_host(decisions, &host, report);
-            for rule in items(&spec["rules"]) {
-                let parts = guard(rule, &of_host, report);
-                if is_for_all(rule) && parts.iter().any(|part| part.may_overtake(&neighbours)) {
-                    report(
-                        "a part of a rule for all paths may get another VirtualService's requests, so merge the two",
-                    );
-                }
-                guarded.extend(parts);
-            }
+        let guarded = if of_owners.is_empty() {
+            guard_all(spec, &for_host(decisions, &host, report), &neighbours, report)
         } else {
             // The requests that the owners do not match must not reach this route under its wider name.
-            guarded.push(Guarded { rule: json!({"matches": [{"path": any_path()}]}), ranges: Some(closed()) });
-        }
+            vec![Guarded { rule: json!({"matches": [{"path": any_path()}]}), ranges: Some(closed()) }]
+        };
         let rules: Vec<_> = guarded.into_iter().map(|part| part.finish(&key.namespace, output)).collect();
 
         match groups
@@ -125,8 +122,15 @@ fn restrict_route(
 fn rules_of_owners<'a>(host: &str, own: &BTreeSet<String>, others: &[&'a Value]) -> Vec<&'a Value> {
     let rank =
         |names: &BTreeSet<String>| names.iter().filter(|name| covers(name, host)).map(|name| specificity(name)).min();
-    let is_owner = |other: &&&Value| rank(&own_hostnames(other)).is_some_and(|theirs| Some(theirs) < rank(own));
-    others.iter().filter(is_owner).flat_map(|other| items(&other["rules"])).collect()
+    let Some(own_rank) = rank(own) else { return Vec::new() };
+
+    let mut rules = Vec::new();
+    for other in others {
+        if rank(&own_hostnames(other)).is_some_and(|theirs| theirs < own_rank) {
+            rules.extend(items(&other["rules"]));
+        }
+    }
+    rules
 }
 
 fn own_hostnames(spec: &Value) -> BTreeSet<String> {
@@ -210,6 +214,19 @@ fn is_second_spelling(test: &Test<'_>, decisions: &Decisions<'_>) -> bool {
     let Test::Host(pattern) = test else { return false };
     let is_first = |other: &Test<'_>| matches!(other, Test::Host(other) if !has_port(*other) && hostname(*other) == hostname(*pattern));
     has_port(*pattern) && decisions.0.iter().flat_map(|decision| &decision.tests).any(is_first)
+}
+
+/// The rules that replace those of a route. `neighbours` are the rules of other routes for the same hosts.
+fn guard_all(spec: &Value, decisions: &Decisions<'_>, neighbours: &[&Value], report: &dyn Fn(&str)) -> Vec<Guarded> {
+    let mut guarded = Vec::new();
+    for rule in items(&spec["rules"]) {
+        let parts = guard(rule, decisions, report);
+        if is_for_all(rule) && parts.iter().any(|part| part.may_overtake(neighbours)) {
+            report("a part of a rule for all paths may get another VirtualService's requests, so merge the two");
+        }
+        guarded.extend(parts);
+    }
+    guarded
 }
 
 /// The rules that replace one rule, in their order.

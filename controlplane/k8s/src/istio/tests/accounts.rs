@@ -50,7 +50,7 @@ fn the_prediction_assumes_the_patches_and_the_end_of_istios_proxies() {
     ]);
     let conversion = convert(input.clone(), &options()).unwrap();
 
-    let predictions = without_cluster(conversion.moved(input, "shop"), "shop", "weft").unwrap();
+    let predictions = without_cluster(conversion.objects_after_move(input, "shop"), "shop", "weft").unwrap();
     let outcomes = Vec::from_iter(predictions.iter().map(|line| (line.name.as_str(), line.outcome)));
     assert_eq!(outcomes, [("shop/cart", Outcome::Open), ("shop/db", Outcome::Works), ("shop/hook", Outcome::Open)]);
     assert!(predictions[2].details[0].contains("opt out"), "{predictions:?}");

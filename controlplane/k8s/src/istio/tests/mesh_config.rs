@@ -17,6 +17,13 @@ fn operator(spec: &str) -> Value {
 fn the_values_of_the_default_gateway_keep_it_private() {
     let annotations = "service.beta.kubernetes.io/azure-load-balancer-internal: 'true', \
                        service.beta.kubernetes.io/azure-allowed-ip-ranges: 10.1.0.0/24";
+    let own = "components: {ingressGateways: [{name: internal, k8s: {service: {type: ClusterIP}}}]}";
+    let minimal =
+        operator(&format!("profile: minimal, {own}, values: {{gateways: {{istio-ingressgateway: {{a: b}}}}}}"));
+    let conversion = in_shop(&[around_routes()[1].clone(), minimal]);
+    let mut gateways = conversion.resources.iter().filter(|resource| resource["kind"] == "Gateway");
+    assert!(gateways.all(|gateway| gateway["spec"]["infrastructure"].to_string().contains("ClusterIP")));
+
     for (values, key, expected) in [
         ("type: ClusterIP".to_owned(), "networking.istio.io/service-type", "ClusterIP"),
         (
@@ -35,6 +42,10 @@ fn the_values_of_the_default_gateway_keep_it_private() {
 fn a_denial_in_the_root_namespace_reaches_the_whole_mesh() {
     let denial = istio("AuthorizationPolicy", "control/nobody", "");
     let conversion = in_shop(&[operator("values: {global: {istioNamespace: control}}"), denial.clone()]);
+    assert_eq!(printed(&conversion, "ServiceIntentions", "api")["sources"][0]["action"], "deny");
+
+    let of_gateways = operator("profile: empty, namespace: edge, meshConfig: {accessLogFile: /dev/stdout}");
+    let conversion = in_shop(&[of_gateways, istio("AuthorizationPolicy", "istio-system/nobody", "")]);
     assert_eq!(printed(&conversion, "ServiceIntentions", "api")["sources"][0]["action"], "deny");
 
     let two_meshes = vec![operator("namespace: control"), mesh_config("trustDomain: a.test"), denial];

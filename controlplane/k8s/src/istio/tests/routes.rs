@@ -33,9 +33,9 @@ fn assert_is_accepted(conversion: &Conversion) {
 
 #[test]
 fn a_policy_for_a_host_leaves_its_requests_to_the_most_specific_route() {
-    let wide = route("all", "*.shop.test", "{route: [{destination: {host: web}}]}");
+    let wide = route("spare-part-all", "*.shop.test", "{route: [{destination: {host: web}}]}");
     for (matching, refusing_rules) in [("", 0), ("match: [{uri: {prefix: /a}}],", 1)] {
-        let own = route("own", "admin.shop.test", &format!("{{{matching} {TO_API}}}"));
+        let own = route("spare-part-own", "admin.shop.test", &format!("{{{matching} {TO_API}}}"));
         let conversion = in_shop(&[gateway(), wide.clone(), own, denial("hosts: [admin.shop.test]")]);
         assert_is_accepted(&conversion);
 
@@ -89,8 +89,10 @@ fn a_rule_matches_the_authority_and_rewrites_by_a_regular_expression() {
 
 #[test]
 fn fixed_addresses_become_a_service_unless_istio_adds_tls() {
-    let ports = "ports: [{number: 80, targetPort: 8123, protocol: HTTP}]";
-    let entry = format!("hosts: [nas.home], resolution: STATIC, endpoints: [{{address: 192.0.2.7}}], {ports}");
+    let ports = "ports: [{name: http, number: 80, protocol: HTTP}]";
+    let entry = format!(
+        "hosts: [nas.home], resolution: STATIC, endpoints: [{{address: 192.0.2.7, ports: {{http: 8123}}}}], {ports}"
+    );
     let mut objects = vec![
         gateway(),
         route("site", "shop.test", "{route: [{destination: {host: nas.home}}]}"),
@@ -120,7 +122,7 @@ fn a_route_that_serves_nothing_is_predicted_as_closed() {
         let conversion = in_shop(&input[shop().len()..]);
         input.retain(|object| object["kind"] != "GatewayClass");
 
-        let predictions = without_cluster(conversion.moved(input, "shop"), "shop", "weft").unwrap();
+        let predictions = without_cluster(conversion.objects_after_move(input, "shop"), "shop", "weft").unwrap();
         let line = predictions.iter().find(|line| line.kind == "HTTPRoute").unwrap();
         assert_eq!(line.outcome, expected, "{line}");
     }

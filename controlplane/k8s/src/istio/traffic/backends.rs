@@ -55,8 +55,8 @@ impl Route<'_> {
         if self.gateway.is_some()
             && subset_name.is_empty()
             && self.input.host(&host).is_none()
-            && let Some(entry) = static_backend::find(self.input, host.text().unwrap_or_default(), &self.key.namespace)
-            && let Some((key, port)) = static_backend::print(&entry, &self.key.namespace, chosen, output)
+            && let Some(entry) = static_backend::find(self.input, host.text().unwrap_or_default())
+            && let Some((key, port)) = static_backend::print(self.input, &entry, &self.key.namespace, chosen, output)
         {
             return Some(self.reference(&key, port, output));
         }

@@ -192,7 +192,9 @@ pub(super) fn condition(given: &Field<'_>) -> Value {
     let mut headers = given.get("headers").entries();
     if given.get("authority").is_set() {
         headers.push(("host", given.get("authority")));
-    } else if let Some((name, _)) = headers.iter_mut().find(|(name, _)| *name == ":authority") {
+    } else if !headers.iter().any(|(name, _)| *name == "host")
+        && let Some((name, _)) = headers.iter_mut().find(|(name, _)| *name == ":authority")
+    {
         *name = "host";
     }
     for (list, fields) in [("headers", headers), ("queryParams", given.get("queryParams").entries())] {

@@ -37,8 +37,7 @@ pub(super) fn convert(input: &Input<'_>, detours: &[Detour<'_>], accounts: &Acco
             continue;
         }
 
-        // A Gateway's route has turned the entry into a Service.
-        if spec.peek("endpoints").was_read() {
+        if output.static_entries.contains(&spec.source.key) {
             continue;
         }
 

@@ -63,6 +63,14 @@ fn remark_on_mesh(input: &Input<'_>, output: &mut Output) {
         spec.source.add_reason(Severity::Narrower, message.clone());
     }
     let object = "mesh configuration".to_owned();
+    if input.mesh.hides_services() {
+        output.remarks.push(Remark {
+            severity: Severity::NotConverted,
+            object: object.clone(),
+            field: "defaultServiceExportTo".to_owned(),
+            message: "the Services of other namespaces become reachable: deny these calls with intentions".to_owned(),
+        });
+    }
     output.remarks.push(Remark {
         severity: Severity::Narrower,
         object,

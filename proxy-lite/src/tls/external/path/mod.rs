@@ -41,7 +41,7 @@ pub(super) struct Authorities {
     /// The subject of each trusted certificate, so that a handshake parses only those that it needs.
     subjects: Vec<Option<Name>>,
     crls: Vec<Option<Crl>>,
-    /// The most CA certificates in a path.
+    /// The most CA certificates in a path, up to the first trusted one.
     depth_max: Option<u32>,
 }
 
@@ -146,7 +146,8 @@ impl<'a> Search<'a> {
     /// Checks a path whose signatures are valid.
     fn check(&self, path: &[Certificate<'_>]) -> Result<(), CertificateError> {
         let Authorities { roots, crls, depth_max, .. } = self.authorities;
-        if depth_max.is_some_and(|max| path.len() - 1 > max as usize) {
+        let depth = path.iter().take_while(|certificate| !self.authorities.has(certificate)).count();
+        if depth_max.is_some_and(|max| depth > max as usize) {
             return Err(refusal("the path is longer than the listener allows"));
         }
 

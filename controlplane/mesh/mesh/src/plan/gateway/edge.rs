@@ -255,7 +255,7 @@ impl<'a> Edge<'a> {
         let groups = || hosts.iter().flat_map(|host| &host.groups);
         self.client_limits.extend(groups().filter_map(|group| group.client_limit.clone()));
 
-        // Unlike address lists, these filters cannot ignore a hop that nobody has declared.
+        // Checks and rate limits use the listener's client address, so the listener must not trust undeclared hops.
         let policy_filters = PolicyFilters::of(groups());
         let distrusts_hops = self.client_address.ignores_hops && policy_filters != PolicyFilters::default();
 

@@ -64,7 +64,7 @@ pub(super) fn of_requests(service: &AuthorizationService) -> Any {
 }
 
 /// If an HTTP check has the content type of gRPC, a proxy on its way reports an error with status 200, which Envoy takes
-/// for an approval. So the filter must copy `grpc-status` from each approval to the request, and fails because it may not.
+/// for an approval. Listing `grpc-status` as both copied and forbidden makes Envoy reject such a response.
 const fn rejects_grpc_errors(service: &AuthorizationService) -> bool {
     !service.is_grpc && !service.fails_open
 }
