@@ -247,6 +247,12 @@ impl Machine {
         effects
     }
 
+    /// Without the gate, a new container is open until its engine lists it, and has no sidecar that could report this.
+    pub(super) fn gate_gap(&self) -> Option<String> {
+        let (gate, error) = self.ledger.failures().find(|(effect, _)| matches!(effect, Effect::WriteGate(Some(_))))?;
+        gate.fault(error)
+    }
+
     /// The ports at bridge addresses on which no container listens. Scripts that wait for a port rely on a refusal.
     pub(super) fn closed_container_ports(&self) -> Vec<SocketAddr> {
         let mut closed = Vec::new();

@@ -138,7 +138,7 @@ impl Effect {
     }
 
     /// Describes a failure as a fault of the whole machine; `None` if it is reported in another way, or harmless.
-    fn fault(&self, error: &str) -> Option<String> {
+    pub(super) fn fault(&self, error: &str) -> Option<String> {
         let what = match self {
             Self::WriteRules(..) => "cannot write the rules".to_owned(),
             Self::SaveRules(_) => "cannot save the rules".to_owned(),

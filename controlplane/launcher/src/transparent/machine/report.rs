@@ -69,8 +69,10 @@ impl Machine {
         }
 
         let (listeners, udp_ports) = self.account();
-        let gaps =
-            self.state.gaps().into_iter().chain(self.attribution_gap()).chain(self.foreign_instances()).collect();
+        let mut gaps = self.state.gaps();
+        gaps.extend(self.attribution_gap());
+        gaps.extend(self.foreign_instances());
+        gaps.extend(self.gate_gap());
         Report { faults, udp_ports, listeners, gaps, self_registering: self.self_registering() }
     }
 

@@ -89,6 +89,23 @@ fn no_protected_workload_is_open_without_a_reported_fault() {
 }
 
 #[test]
+fn a_gate_that_cannot_be_written_is_reported_until_it_can() {
+    let mut world = World::new(SmallRng::seed_from_u64(0));
+    world.add_all();
+    world.settle();
+
+    world.broken_effects = ["WriteGate", "WriteOwnedGate"].into();
+    world.suffer(Incident::Reboot);
+    world.tick();
+    assert!(world.reported_gaps().contains(&"cannot hold new containers: drawn".to_owned()));
+
+    world.broken_effects.clear();
+    world.add_all();
+    world.settle();
+    world.assert_all_protected();
+}
+
+#[test]
 fn a_failed_move_leaves_nothing_behind() {
     with_seeds(|mut rng| {
         let mut world = World::new(SmallRng::from_rng(&mut rng));

@@ -87,6 +87,8 @@ pub(super) struct World {
     pub(super) spares_unsaved_state: bool,
     has_unsaved_state: bool,
     pub(super) failed_effects: BTreeSet<&'static str>,
+    /// The effects that always fail.
+    pub(super) broken_effects: BTreeSet<&'static str>,
 
     desired: Desired,
     agent_runs: bool,
@@ -130,6 +132,7 @@ impl World {
             spares_unsaved_state: false,
             has_unsaved_state: false,
             failed_effects: BTreeSet::new(),
+            broken_effects: BTreeSet::new(),
             desired: Desired { users, ..Desired::default() },
             agent_runs: true,
             sidecars: BTreeMap::new(),
@@ -464,7 +467,7 @@ impl World {
 
     fn perform(&mut self, unit: &mut Unit, effect: &Effect) -> Outcome {
         if let Some(name) = fallible(effect)
-            && self.rng.random_bool(self.failure_rate)
+            && (self.broken_effects.contains(name) || self.rng.random_bool(self.failure_rate))
         {
             println!("  {name} fails");
             self.failed_effects.insert(name);
@@ -571,6 +574,10 @@ impl World {
             });
             assert!(has_fault || !gaps.is_empty(), "{name} is open, and the machine reports only {faults:?}");
         }
+    }
+
+    pub(super) fn reported_gaps(&self) -> &[String] {
+        &self.unit.as_ref().unwrap().report.gaps
     }
 
     pub(super) fn assert_all_protected(&self) {
