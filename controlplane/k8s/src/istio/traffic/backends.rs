@@ -44,12 +44,15 @@ impl Route<'_> {
         if self.input.host(&host).is_none()
             && let Some(key) = service_key(&host)
         {
-            let Some(port) = chosen.filter(|_| subset_name.is_empty()) else {
-                host.report(&format!("the port or the subset depends on the Service {key}: add it to the input"));
-                return None;
-            };
-            host.note(&format!("the Service {key} is not in the input"));
-            return Some(self.reference(&key, port, output));
+            if let Some(port) = chosen
+                && subset_name.is_empty()
+            {
+                host.note(&format!("the Service {key} is not in the input"));
+                return Some(self.reference(&key, port, output));
+            }
+
+            host.report(&format!("the port or the subset depends on the Service {key}: add it to the input"));
+            return None;
         }
 
         if self.gateway.is_some()
