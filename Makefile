@@ -14,7 +14,7 @@ CNI_PLUGIN := controlplane/k8s/src/cni/plugin/program/main.rs
 DEPLOY_TESTS := controlplane/tests/deploy
 FUZZ_TARGETS := $(basename $(notdir $(wildcard proxy-lite/fuzz/fuzz_targets/*.rs)))
 
-.PHONY: help setup build build-tests dist linker-scripts package stack spring vm compose project compose-upgrade fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test coverage check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
+.PHONY: help setup build build-tests dist linker-scripts train profile-check package stack spring vm compose project compose-upgrade fleet outside image release install manual demo demo-federation bare clients dashboards ui kubernetes conformance kubernetes-shell test coverage check advisories code-size fix bench compare bad-days jepsen random-faults upgrades selftest sim fuzz-api fuzz nightly soak gate gate-status
 
 # Lists the targets that have a comment after `##`, under the headings that begin with `##@`.
 help:
@@ -104,8 +104,14 @@ release: setup ## build and test package, archive and image, also for arm64 unle
 code-size: build ## check that the code of the dev binary is within its budget
 	@$(ENV); scripts/code-size.sh "$$CARGO_TARGET_DIR/debug/weft"
 
-linker-scripts: dist ## check that the linker scripts still name the functions of the optimized binary
+linker-scripts: dist ## check that the linker script still names the functions of the optimized binary
 	@$(ENV); scripts/check-function-order.py "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
+
+train: setup ## run benchmarks with an instrumented build, and store the profile by which `make dist` optimizes
+	@scripts/pgo/train.sh
+
+profile-check: dist ## check that the stored profile still names the functions of the optimized binary
+	@$(ENV); scripts/pgo/check.py "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
 
 advisories: setup ## check the locked dependencies against the RustSec database of advisories; needs the network
 	@$(ENV); $$(scripts/cargo-tool.sh cargo-deny) --locked check advisories

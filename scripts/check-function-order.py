@@ -54,7 +54,7 @@ def is_fresh(script: Path, sorted_symbols: list[str]) -> bool:
 
     if is_whole_fresh and is_own_fresh:
         return True
-    print(f"{script.name} is stale: run `scripts/order-functions.py {script.stem}`", file=sys.stderr)
+    print(f"{script.name} is stale: run `scripts/order-functions.py`", file=sys.stderr)
     return False
 
 

@@ -21,8 +21,9 @@ places=("$CARGO_TARGET_DIR=/target" "$cargo_home=/cargo" "$PWD=/weft")
 for registry in "$cargo_home"/registry/src/*/; do places+=("${registry%/}=/crates"); done
 # RUSTFLAGS would replace the flags in .cargo/config.toml. This variable adds to them.
 unset RUSTFLAGS
-export CARGO_BUILD_RUSTFLAGS="${places[*]/#/--remap-path-prefix=}"
-export CFLAGS="${places[*]/#/-ffile-prefix-map=}"
+profile_flags=$(scripts/pgo/flags.sh "$processor")
+export CARGO_BUILD_RUSTFLAGS="${places[*]/#/--remap-path-prefix=} -Cdebuginfo=line-tables-only -Cstrip=none $profile_flags"
+export CFLAGS="${places[*]/#/-ffile-prefix-map=} -g1"
 export CXXFLAGS=$CFLAGS
 # mimalloc contains the time of its compilation; a constant time gives every build the same bytes.
 export SOURCE_DATE_EPOCH=0

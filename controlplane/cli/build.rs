@@ -12,11 +12,9 @@ fn main() {
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         // Generic code is often equal for several types.
         println!("cargo::rustc-link-arg=-Wl,--icf=all");
-        // The first script that names a function places it; see scripts/order-functions.py.
-        for script in ["linker/proxy.ld", "linker/sidecar.ld", "linker/server.ld"] {
-            println!("cargo::rerun-if-changed={script}");
-            println!("cargo::rustc-link-arg-bins=-T{}/{script}", env!("CARGO_MANIFEST_DIR"));
-        }
+        // Reduces the memory of a sidecar; see scripts/order-functions.py.
+        println!("cargo::rerun-if-changed=linker/sidecar.ld");
+        println!("cargo::rustc-link-arg-bins=-T{}/linker/sidecar.ld", env!("CARGO_MANIFEST_DIR"));
         println!("cargo::rerun-if-env-changed=WEFT_PACK_RELOCATIONS");
         if env::var_os("WEFT_PACK_RELOCATIONS").is_some() {
             println!("cargo::rustc-link-arg=-Wl,-z,pack-relative-relocs");
