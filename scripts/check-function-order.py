@@ -14,6 +14,7 @@ import sys
 from pathlib import Path
 
 SCRIPTS = Path(__file__).resolve().parent.parent / "controlplane/cli/linker"
+PROFILE = SCRIPTS.parent / "pgo/x86_64.profdata.zst"
 # Even a fresh script has a few such patterns, because `make dist` and `make install` do not inline the same functions.
 STALE_SHARE_MAX = 0.05
 # A function's section is named after its symbol, with a further prefix if the compiler knows how often it runs.
@@ -25,6 +26,12 @@ def symbols_of(binary: str) -> list[str]:
     if not listing.stdout:
         sys.exit(f"expected a binary with symbols: {listing.stderr.strip()}")
     return sorted(listing.stdout.split())
+
+
+def profiled_symbols() -> list[str]:
+    """The functions of the stored profile. `make dist` inlines many of those that `make install` keeps."""
+    profile = subprocess.run(["zstd", "--decompress", "--stdout", PROFILE], stdout=subprocess.PIPE, check=True).stdout
+    return [symbol.decode() for symbol in re.findall(rb"_ZN[\w$.]+?17h[0-9a-f]{16}E", profile)]
 
 
 def matches(pattern: str, sorted_symbols: list[str]) -> bool:
@@ -54,7 +61,7 @@ def is_fresh(script: Path, sorted_symbols: list[str]) -> bool:
 
     if is_whole_fresh and is_own_fresh:
         return True
-    print(f"{script.name} is stale: run `scripts/order-functions.py`", file=sys.stderr)
+    print(f"{script.name} is stale: run `scripts/order-functions.py {script.stem}`", file=sys.stderr)
     return False
 
 
@@ -62,7 +69,7 @@ def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
 
-    symbols = symbols_of(sys.argv[1])
+    symbols = sorted(symbols_of(sys.argv[1]) + profiled_symbols())
     results = [is_fresh(script, symbols) for script in sorted(SCRIPTS.glob("*.ld"))]
     if not results or not all(results):
         sys.exit(1)

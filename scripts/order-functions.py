@@ -1,10 +1,16 @@
 #!/usr/bin/env python3
-"""Writes controlplane/cli/linker/sidecar.ld, which puts the functions that a sidecar runs next to each other in the binary.
+"""Writes the linker scripts in controlplane/cli/linker that put functions next to each other in the binary.
 
-usage: order-functions.py        needs valgrind, and builds the binaries of `make dist` and `make install`
+usage: order-functions.py NAME...
 
-Linux maps 64 KiB around each page of code that a process touches, and that tenth of the code is otherwise spread over most of
-the binary. A function that the list lacks costs only memory.
+    sidecar    needs valgrind, and builds the binaries of `make dist` and `make install`
+    server     needs perf, and builds the binary of `make install`
+
+sidecar.ld has the functions that a sidecar runs. Linux maps 64 KiB around each page of code that a process touches, and
+that tenth of the code is otherwise spread over most of the binary. A function that the list lacks costs only memory.
+
+server.ld has the functions in which a request spends its time, for builds without a profile. On few pages, they cause fewer
+misses of the processor's caches and of its TLB. A function that this list lacks costs only time.
 """
 
 import bisect
@@ -18,16 +24,19 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections import defaultdict
+from collections import Counter, defaultdict
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 API, UPSTREAMS = "127.0.0.1:18500", {"http": 19191, "tcp": 19192}
 # The two builds link different copies of RocksDB, and only the first is optimized by a profile.
 DIST_BUILD = ("scripts/dist.sh", "weft")
-INSTALL_BUILD = ("scripts/build-optimized.sh", "weft")
+INSTALL_BUILD = ("scripts/build-optimized.sh", "weft", "weft-bench")
 # One pattern stands for all sections with a prefix, if those that a sidecar does not run have at most so many bytes.
 UNUSED_MAX = 600
+# The run of weft-bench for each script, and the least number of samples of a listed function.
+LOADS = {"server": "--short --clients 1 store"}
+SAMPLES_MIN = 2
 HASH = re.compile(r"17h[0-9a-f]{16}E.*")
 SECTION = re.compile(r"\s*([0-9a-f]+)\s+[0-9a-f]+\s+([0-9a-f]+)\s+\d+\s+(\S+):\((\.text[^)]*)\)$")
 
@@ -88,6 +97,18 @@ def run_sidecars(folder: Path) -> set[str]:
     return set(re.findall(r"^c?fn=\(\d+\) ([^'\n]+)", profile, re.MULTILINE))
 
 
+def run_load(folder: Path, load: str) -> set[str]:
+    """The functions of weft in which a run of weft-bench spends its time."""
+    record = ["perf", "record", "--quiet", "--freq=10000", "--event=cpu-clock:u", f"--output={folder}/samples"]
+    where = ["bash", "-c", "source scripts/env.sh && echo $CARGO_TARGET_DIR"]
+    bench = Path(subprocess.check_output(where, cwd=ROOT, text=True).strip()) / "release/weft-bench"
+    subprocess.run([*record, str(bench), f"--weft={folder}/weft", *load.split()], check=True)
+    report = ["perf", "script", f"--input={folder}/samples", "--no-demangle", "--fields=ip,sym,dso"]
+    rows = (line.split() for line in subprocess.check_output(report, text=True).splitlines())
+    samples = Counter(row[1] for row in rows if row[-1] == f"({folder}/weft)")
+    return {name for name, count in samples.items() if count >= SAMPLES_MIN}
+
+
 def prefixes(used: set[str], unused: list[tuple[str, int]]) -> list[str]:
     """Patterns for the used sections of one library."""
     unused.sort()
@@ -132,10 +153,10 @@ def lines_of(*groups: dict[str, list[str]]) -> list[str]:
     return [f"{files}({' '.join(sorted(found[files]))})" for files in sorted(found)]
 
 
-def sidecar_lines(dist: Path) -> list[str]:
-    installed = dist / "installed"
-    installed.mkdir()
-    link(INSTALL_BUILD, installed)
+def sidecar_lines(installed: Path) -> list[str]:
+    dist = installed / "dist"
+    dist.mkdir()
+    link(DIST_BUILD, dist)
     return lines_of(*(patterns(folder, run_sidecars(folder)) for folder in (dist, installed)))
 
 
@@ -145,13 +166,18 @@ def write_script(name: str, lines: list[str]) -> None:
 
 
 def main() -> None:
-    if len(sys.argv) != 1:
+    names = sys.argv[1:]
+    if not names or not set(names) <= {"sidecar", *LOADS}:
         sys.exit(__doc__)
 
     with tempfile.TemporaryDirectory() as folder:
-        dist = Path(folder)
-        link(DIST_BUILD, dist)
-        write_script("sidecar", sidecar_lines(dist))
+        installed = Path(folder)
+        link(INSTALL_BUILD, installed)
+        for name in names:
+            if name in LOADS:
+                write_script(name, lines_of(patterns(installed, run_load(installed, LOADS[name]))))
+            else:
+                write_script(name, sidecar_lines(installed))
 
 
 if __name__ == "__main__":

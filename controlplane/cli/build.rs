@@ -12,9 +12,13 @@ fn main() {
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         // Generic code is often equal for several types.
         println!("cargo::rustc-link-arg=-Wl,--icf=all");
-        // Reduces the memory of a sidecar; see scripts/order-functions.py.
-        println!("cargo::rerun-if-changed=linker/sidecar.ld");
-        println!("cargo::rustc-link-arg-bins=-T{}/linker/sidecar.ld", env!("CARGO_MANIFEST_DIR"));
+
+        // The first script that names a function places it; see scripts/order-functions.py.
+        link_with("linker/sidecar.ld");
+        if !has_profile() {
+            link_with("linker/server.ld");
+        }
+
         println!("cargo::rerun-if-env-changed=WEFT_PACK_RELOCATIONS");
         if env::var_os("WEFT_PACK_RELOCATIONS").is_some() {
             println!("cargo::rustc-link-arg=-Wl,-z,pack-relative-relocs");
@@ -23,6 +27,16 @@ fn main() {
         // At a fixed address, the dev binary needs no relocations, which take half of the time of a short command.
         println!("cargo::rustc-link-arg=-no-pie");
     }
+}
+
+fn link_with(script: &str) {
+    println!("cargo::rerun-if-changed={script}");
+    println!("cargo::rustc-link-arg-bins=-T{}/{script}", env!("CARGO_MANIFEST_DIR"));
+}
+
+/// Whether rustc optimizes by a profile, from which the linker then takes the order of the frequent functions.
+fn has_profile() -> bool {
+    env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("profile-use"))
 }
 
 /// Whether rustc links with its own LLD, as the compilers of rustup do for x86_64.
