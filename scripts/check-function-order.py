@@ -29,7 +29,7 @@ def symbols_of(binary: str) -> list[str]:
 
 
 def profiled_symbols() -> list[str]:
-    """The functions of the stored profile. `make dist` inlines many of those that `make install` keeps."""
+    """The functions of the stored profile. server.ld is for `make install`, and names functions that `make dist` inlines."""
     profile = subprocess.run(["zstd", "--decompress", "--stdout", PROFILE], stdout=subprocess.PIPE, check=True).stdout
     return [symbol.decode() for symbol in re.findall(rb"_ZN[\w$.]+?17h[0-9a-f]{16}E", profile)]
 
@@ -69,9 +69,12 @@ def main() -> None:
     if len(sys.argv) != 2:
         sys.exit(__doc__)
 
-    symbols = sorted(symbols_of(sys.argv[1]) + profiled_symbols())
-    results = [is_fresh(script, symbols) for script in sorted(SCRIPTS.glob("*.ld"))]
-    if not results or not all(results):
+    symbols = symbols_of(sys.argv[1])
+    results = [
+        is_fresh(SCRIPTS / "sidecar.ld", symbols),
+        is_fresh(SCRIPTS / "server.ld", sorted(symbols + profiled_symbols())),
+    ]
+    if not all(results):
         sys.exit(1)
 
 
