@@ -201,13 +201,13 @@ def mebibytes(pids: list[int], field: str) -> float:
 
 
 def report_idle(machines: list[Machine]) -> None:
-    def cpu_of(machine: Machine) -> tuple[float, float]:
-        return cpu_seconds([machine.server.pid]), cpu_seconds(machine.proxies)
-
-    before = [cpu_of(machine) for machine in machines]
+    servers_before = {machine: cpu_seconds([machine.server.pid]) for machine in machines}
+    proxies_before = {machine: cpu_seconds(machine.proxies) for machine in machines}
     time.sleep(IDLE_SECONDS)
-    for machine, earlier in zip(machines, before, strict=True):
-        server, proxies = ((now - then) * 100 / IDLE_SECONDS for now, then in zip(cpu_of(machine), earlier, strict=True))
+
+    for machine in machines:
+        server = (cpu_seconds([machine.server.pid]) - servers_before[machine]) * 100 / IDLE_SECONDS
+        proxies = (cpu_seconds(machine.proxies) - proxies_before[machine]) * 100 / IDLE_SECONDS
         print(
             f"idle   {machine.name:7} server {server:.2f} % of a core  {len(machine.proxies)} proxies {proxies:.2f} %,"
             f" PSS {mebibytes(machine.proxies, 'Pss'):.0f} MiB, RSS {mebibytes(machine.proxies, 'Rss'):.0f} MiB"
