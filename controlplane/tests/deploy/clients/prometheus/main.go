@@ -85,9 +85,8 @@ func main() {
 	registry := prometheus.NewRegistry()
 	metrics, err := discovery.CreateAndRegisterSDMetrics(registry)
 	must("metrics", err)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	manager := discovery.NewManager(ctx, slog.Default(), registry, metrics, discovery.Updatert(100*time.Millisecond))
+	// The manager runs until the program exits. If it were cancelled, its Run would return an error.
+	manager := discovery.NewManager(context.Background(), slog.Default(), registry, metrics, discovery.Updatert(100*time.Millisecond))
 	must("configuration", manager.ApplyConfig(map[string]discovery.Configs{"weft": {&sd}}))
 	go func() { must("run", manager.Run()) }()
 
