@@ -53,7 +53,7 @@ fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); rustfmt $(CNI_PLUGIN)
 
 ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
-	@scripts/setup.sh chromium openssl $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
+	@scripts/setup.sh chromium-headless-shell openssl $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
 	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js,$(SCRIPT))
 
 manual: build ## build the site of the manual, with search, and print the path of its first page

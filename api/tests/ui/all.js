@@ -31,16 +31,8 @@ describe('the web UI', () => {
   describe('pure functions', () => functions(plain));
   describe('large meshes', () => large(plain));
   describe('the manual', manual);
-  // The live tests mostly wait, so the others run meanwhile.
-  describe('real agents', { concurrency: true }, () => {
-    describe('canary', canary);
-    describe('live', { concurrency: 1 }, live);
-    describe('federation', federation);
-    describe('gateway', gateway);
-    describe('oauth2-proxy', { concurrency: 1 }, oauth2Proxy);
-    describe('single sign-on', { concurrency: 1 }, signOn);
-    describe('status', { concurrency: 1 }, status);
-    describe('teams', { concurrency: 1 }, teams);
+  // Some tests mostly wait, so several groups run at a time. With all at once, two cores would load no page in time.
+  describe('real agents', { concurrency: 3 }, () => {
     describe('at rest', { concurrency: 1 }, () => {
       describe('states', () => states(plain));
       describe('topology', () => topology(plain));
@@ -49,5 +41,13 @@ describe('the web UI', () => {
       describe('pages', () => pages(shop));
       describe('access', () => access(shop));
     });
+    describe('status', { concurrency: 1 }, status);
+    describe('teams', { concurrency: 1 }, teams);
+    describe('live', { concurrency: 1 }, live);
+    describe('single sign-on', { concurrency: 1 }, signOn);
+    describe('canary', canary);
+    describe('federation', federation);
+    describe('gateway', gateway);
+    describe('oauth2-proxy', { concurrency: 1 }, oauth2Proxy);
   });
 });

@@ -23,6 +23,8 @@ export OAUTH2_PROXY=$WEFT_CACHE/$oauth2_proxy/bin/oauth2-proxy
 "$packages/node_modules/.bin/tsc" --noEmit --allowJs --strictNullChecks --skipLibCheck --target esnext --module preserve \
     "$here/../../ui/app.js"
 
-WEFT_ENVOY=${WEFT_ENVOY:-$("$here/../../../scripts/envoy.sh")} CHROMIUM=$(command -v chromium)
+WEFT_ENVOY=${WEFT_ENVOY:-$("$here/../../../scripts/envoy.sh")}
+# The whole browser would build a window with toolbars for each test, which costs more than the test's pages.
+CHROMIUM=$(command -v chromium-headless-shell)
 export WEFT_BIN=${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft} WEFT_ENVOY CHROMIUM NODE_PATH=$packages/node_modules
 exec node --test-reporter=spec "$here/${1:-all.js}"
