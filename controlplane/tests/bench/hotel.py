@@ -16,13 +16,12 @@ import signal
 import statistics
 import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Callable
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
-from transparent import cpu_seconds, run, until_ok
+from transparent import cpu_seconds, isolate, run, until_ok
 
 ADDRESS = "10.82.0.1"
 # These register themselves with the agent.
@@ -230,14 +229,9 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=15)
     arguments = parser.parse_args()
 
-    # All processes, mounts and interfaces end with the first process of these namespaces.
-    if os.getpid() != 1:
-        isolated = ["unshare", "--net", "--ipc", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
-        with tempfile.TemporaryDirectory() as folder:
-            sys.exit(subprocess.run(isolated, env=os.environ | {"WORK": folder}, check=False).returncode)
+    work = isolate()
 
     # Other users may not be able to reach the original programs.
-    work = Path(os.environ["WORK"])
     work.chmod(0o755)
     run("mount -t tmpfs tmpfs /run")
     shutil.copytree(arguments.programs, work / "programs")

@@ -312,6 +312,19 @@ def prepare(weft: Path) -> Host:
     return server
 
 
+def isolate() -> Path:
+    """Starts this program again in its own namespaces, and returns an empty folder there.
+
+    All processes, mounts and interfaces end with the first process of these namespaces.
+    """
+    if os.getpid() == 1:
+        return Path(os.environ["WORK"])
+
+    isolated = ["unshare", "--net", "--ipc", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
+    with tempfile.TemporaryDirectory() as folder:
+        sys.exit(subprocess.run(isolated, env=os.environ | {"WORK": folder}, check=False).returncode)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("weft", type=Path, help="an optimized binary")
@@ -320,16 +333,11 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=2, help="the length of a round")
     arguments = parser.parse_args()
 
-    # All processes, mounts and interfaces end with the first process of these namespaces.
-    if os.getpid() != 1:
-        isolated = ["unshare", "--net", "--ipc", "--pid", "--mount-proc", "--kill-child", sys.executable, *sys.argv]
-        with tempfile.TemporaryDirectory() as folder:
-            sys.exit(subprocess.run(isolated, env=os.environ | {"WORK": folder}, check=False).returncode)
-
+    work = isolate()
     weft = arguments.weft.resolve()
-    for folder in (os.environ["WORK"], "/dev/shm"):
+    for folder in (work, "/dev/shm"):
         run(f"mount -t tmpfs tmpfs {folder}")
-    os.chdir(os.environ["WORK"])
+    os.chdir(work)
     server = prepare(weft)
     paths = [start_path(name, server) for name in PATHS]
     for case in CASES:
