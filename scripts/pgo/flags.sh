@@ -13,6 +13,7 @@ digest=$(sha256sum <"$stored")
 profile=$WEFT_CACHE/pgo/${digest:0:16}.profdata
 if [ ! -e "$profile" ]; then
     mkdir -p "$WEFT_CACHE/pgo"
+    find "$WEFT_CACHE/pgo" -maxdepth 1 -name '*.profdata' -mtime +30 -delete
     zstd --quiet --decompress --stdout "$stored" >"$profile.$$"
     mv "$profile.$$" "$profile"
 fi
