@@ -104,8 +104,8 @@ release: setup ## build and test package, archive and image, also for arm64 unle
 code-size: build ## check that the code of the dev binary is within its budget
 	@$(ENV); scripts/code-size.sh "$$CARGO_TARGET_DIR/debug/weft"
 
-linker-scripts: dist ## check that the linker scripts still name the functions of the optimized binary
-	@$(ENV); scripts/check-function-order.py "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
+linker-scripts: dist ## check that the sidecar's linker script still names the functions of the optimized binary
+	@$(ENV); scripts/check-function-order.py sidecar "$$CARGO_TARGET_DIR/dist/stripped/weft.debug"
 
 train: setup ## run benchmarks with an instrumented build, and store the profile by which `make dist` optimizes
 	@scripts/pgo/train.sh

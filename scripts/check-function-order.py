@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """Fails if a linker script in controlplane/cli/linker names too many functions that the binary no longer has.
 
-usage: check-function-order.py BINARY       an optimized weft with its symbols, such as weft.debug of `make dist`
+usage: check-function-order.py SCRIPT FILE...
+
+SCRIPT is `server` or `sidecar`. The files have the symbols of an optimized weft: weft.debug of `make dist`, or the libraries
+from which `make install` links its binary.
 
 The linker ignores a pattern that matches nothing. So when functions are renamed, or the compiler or a dependency changes,
 the scripts lose their effect without any error.
@@ -14,24 +17,17 @@ import sys
 from pathlib import Path
 
 SCRIPTS = Path(__file__).resolve().parent.parent / "controlplane/cli/linker"
-PROFILE = SCRIPTS.parent / "pgo/x86_64.profdata.zst"
 # Even a fresh script has a few such patterns, because `make dist` and `make install` do not inline the same functions.
 STALE_SHARE_MAX = 0.05
 # A function's section is named after its symbol, with a further prefix if the compiler knows how often it runs.
 PATTERN = re.compile(r"(?<=[( ])\.text\.(?:unlikely\.|startup\.|hot\.)?([^ )]+)")
 
 
-def symbols_of(binary: str) -> list[str]:
-    listing = subprocess.run(["nm", "--defined-only", "--format=just-symbols", binary], capture_output=True, text=True, check=False)
+def symbols_of(files: list[str]) -> list[str]:
+    listing = subprocess.run(["nm", "--defined-only", "--format=just-symbols", *files], capture_output=True, text=True, check=False)
     if not listing.stdout:
-        sys.exit(f"expected a binary with symbols: {listing.stderr.strip()}")
+        sys.exit(f"expected files with symbols: {listing.stderr.strip()}")
     return sorted(listing.stdout.split())
-
-
-def profiled_symbols() -> list[str]:
-    """The functions of the stored profile. server.ld is for `make install`, and names functions that `make dist` inlines."""
-    profile = subprocess.run(["zstd", "--decompress", "--stdout", PROFILE], stdout=subprocess.PIPE, check=True).stdout
-    return [symbol.decode() for symbol in re.findall(rb"_ZN[\w$.]+?17h[0-9a-f]{16}E", profile)]
 
 
 def matches(pattern: str, sorted_symbols: list[str]) -> bool:
@@ -66,15 +62,10 @@ def is_fresh(script: Path, sorted_symbols: list[str]) -> bool:
 
 
 def main() -> None:
-    if len(sys.argv) != 2:
+    if len(sys.argv) < 3:
         sys.exit(__doc__)
 
-    symbols = symbols_of(sys.argv[1])
-    results = [
-        is_fresh(SCRIPTS / "sidecar.ld", symbols),
-        is_fresh(SCRIPTS / "server.ld", sorted(symbols + profiled_symbols())),
-    ]
-    if not all(results):
+    if not is_fresh(SCRIPTS / f"{sys.argv[1]}.ld", symbols_of(sys.argv[2:])):
         sys.exit(1)
 
 
