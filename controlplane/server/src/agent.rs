@@ -43,6 +43,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
         tracing::info!("requests to outside services use the proxy {proxy}");
     }
 
+    weft_tasks::align_ticks();
     let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().thread_keep_alive(IDLE_THREAD_LIFETIME).enable_all().build()?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 use weft_ca::seal::Keyring;
 use weft_host::{ProvenWrite, Provers, sealing};
 use weft_model::config_entry::ConfigEntry;
@@ -40,7 +40,7 @@ pub(crate) async fn run(
                 }
             }
         }
-        sleep(CHECK_INTERVAL).await;
+        sleep_until(weft_tasks::next_tick(CHECK_INTERVAL)).await;
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use tokio::time::sleep;
+use tokio::time::sleep_until;
 use weft_membership::node;
 use weft_model::Command;
 use weft_model::catalog::{AddressScope, Node, ReportedAddress};
@@ -36,7 +36,7 @@ pub(crate) async fn follow(common: Common) {
             tracing::warn!("cannot update the addresses of this node, retrying: {error:#}");
         }
         has_failed = outcome.is_err();
-        sleep(INTERVAL).await;
+        sleep_until(weft_tasks::next_tick(INTERVAL)).await;
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn watch_listeners(host: Host) {
             observations.extend(sidecars.iter().filter_map(|sidecar| bypass(&sidecar.value, &listeners)));
         }
         host.status.replace(Code::SidecarRequired, observations);
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep_until(weft_tasks::next_tick(LOOK_EVERY)).await;
     }
 }
 

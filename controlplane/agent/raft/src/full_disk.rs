@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use tokio::time::timeout;
+use tokio::time::timeout_at;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::blocking::blocking;
@@ -66,7 +66,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 
         previous = state;
         let pause = if state == DiskState::Full { LOOK_EVERY } else { MEASURE_EVERY };
-        drop(timeout(pause, space.wait_for(|now| now != state)).await);
+        drop(timeout_at(weft_tasks::next_tick(pause), space.wait_for(|now| now != state)).await);
     }
 }
 

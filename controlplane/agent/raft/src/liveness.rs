@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use weft_model::mutant::{Mutant, active};
 
 use crate::core::Core;
@@ -34,7 +34,7 @@ pub(crate) use disk_latency::DiskLatency;
 pub(crate) async fn run(core: Arc<Core>) {
     let mut commits = CommitWatch { committed: None, since: Instant::now() };
     loop {
-        sleep(core.config.heartbeat).await;
+        sleep_until(weft_tasks::next_tick(core.config.heartbeat)).await;
 
         let condition = Condition::of(&core, &core.raft.metrics().borrow_watched(), &mut commits);
         let is_silent = condition == Condition::Struggling && must_give_way(&core).await;

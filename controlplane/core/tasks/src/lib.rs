@@ -1,12 +1,16 @@
-//! Starts tasks of tokio with little generated code.
+//! Starts tasks of tokio with little generated code, and gives periodic ones common times.
 //!
 //! tokio compiles the whole life cycle of a task for each type of future or closure, and for each of its schedulers.
 //! These functions put the work into a box first, so that all tasks have one type.
+
+mod ticks;
 
 use std::any::Any;
 use std::pin::Pin;
 
 use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
+
+pub use ticks::{align_ticks, next_tick, ticks};
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 type Output = Box<dyn Any + Send>;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::body::Body;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use weft_base::backoff::Backoff;
 use weft_host::limits::COPIED_SERVICES_MAX;
@@ -95,7 +95,9 @@ impl Datacenters {
                 continue;
             }
             // Wait until the state or the leadership changes.
-            while timeout(LEADER_CHECK, changes.changed()).await.is_err() && raft.leads() == leads {}
+            while timeout_at(weft_tasks::next_tick(LEADER_CHECK), changes.changed()).await.is_err()
+                && raft.leads() == leads
+            {}
         }
     }
 

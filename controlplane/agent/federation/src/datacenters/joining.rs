@@ -8,7 +8,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers};
 use weft_base::backoff::Backoff;
 use weft_calls::Call;
@@ -75,7 +75,7 @@ impl Datacenters {
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             let Ok(own) = self.registry().own() else {
-                sleep(LEADER_CHECK).await;
+                sleep_until(weft_tasks::next_tick(LEADER_CHECK)).await;
                 continue;
             };
 
@@ -128,7 +128,7 @@ impl Datacenters {
             if is_due && let Some(op) = follow_configuration(&state, registry.name(), None) {
                 self.report("primary_datacenter", registry.propose(op).await);
             }
-            sleep(LEADER_CHECK).await;
+            sleep_until(weft_tasks::next_tick(LEADER_CHECK)).await;
         }
     }
 
@@ -140,7 +140,7 @@ impl Datacenters {
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             if !registry.raft.leads() || registry.own().is_err() {
-                sleep(LEADER_CHECK).await;
+                sleep_until(weft_tasks::next_tick(LEADER_CHECK)).await;
                 continue;
             }
 

@@ -9,7 +9,7 @@ use axum::body::Body;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::{Request, StatusCode};
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 use weft_agent_link::connection::{Connection, Greeting, RequestError, Servers, refusal};
@@ -154,7 +154,9 @@ impl Peerings {
                 changes.changed().await;
                 continue;
             }
-            while timeout(LEADER_CHECK, changes.changed()).await.is_err() && raft.leads() == leads {}
+            while timeout_at(weft_tasks::next_tick(LEADER_CHECK), changes.changed()).await.is_err()
+                && raft.leads() == leads
+            {}
         }
     }
 

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 use uuid::Uuid;
 use weft_host::Change;
 use weft_model::feature::PEER_ROUTES;
@@ -122,7 +122,7 @@ impl Peerings {
             }
             let is_due = || raft.leads() != leads || publisher.closing.values().any(|end| *end <= Instant::now());
             // Wait until the state or the leadership changes, or a closing route is due.
-            while timeout(LEADER_CHECK, changes.changed()).await.is_err() && !is_due() {}
+            while timeout_at(weft_tasks::next_tick(LEADER_CHECK), changes.changed()).await.is_err() && !is_due() {}
         }
     }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 use weft_host::{AutopilotHealth, now};
 use weft_model::Command;
 use weft_model::autopilot::AutopilotConfig;
@@ -56,8 +56,7 @@ impl Autopilot {
     /// On the leader: tracks the health of the servers, and makes at most one membership change per tick. Runs forever.
     pub async fn run(self) {
         let started = Instant::now();
-        let mut ticks = interval(EVERY);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = weft_tasks::ticks(EVERY);
         let mut history = None;
 
         loop {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use weft_calls::{Call, Handlers};
 use weft_model::NodeName;
 use weft_model::catalog::Node;
@@ -142,7 +142,7 @@ impl Clones {
     /// Reports the heartbeats to the leader. Runs forever.
     pub async fn run(self, raft: Arc<Raft>) {
         loop {
-            sleep(EVERY).await;
+            sleep_until(weft_tasks::next_tick(EVERY)).await;
             let found = self.0.detector.lock().sweep(self.0.started.elapsed());
             if raft.leads() {
                 self.publish(found);

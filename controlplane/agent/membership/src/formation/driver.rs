@@ -9,7 +9,7 @@ use std::time::Duration;
 use rand::RngExt as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, interval, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use weft_raft::peer::PeerIdentity;
 use weft_raft::{LogEnd, Method, PeerAddress, Raft, Server, SimulationRng, Transport, TransportError};
 
@@ -107,8 +107,7 @@ pub(super) struct Driver {
 impl Driver {
     /// Runs cluster formation until its handles are dropped or this server must stop.
     pub(super) async fn run(mut self) {
-        let mut ticks = interval(TICK);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = weft_tasks::ticks(TICK);
         while self.status.borrow().stop.is_none() {
             let input = tokio::select! {
                 input = self.inputs.recv() => match input {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, timeout};
 use weft_calls::{Call, Empty, Handlers};
 use weft_model::acl::{Machine, MachineOp};
 use weft_model::{Command, NodeName};
@@ -41,8 +41,7 @@ type HeartbeatAges = BTreeMap<NodeName, u64>;
 /// Runs forever.
 pub async fn run(store: Arc<Store>, raft: Arc<Raft>, last_seen: LastSeen) {
     let started = Instant::now();
-    let mut ticks = interval(EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = weft_tasks::ticks(EVERY);
     let mut detector = None;
     let mut absences = Absences::default();
     loop {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::storage::RaftLogReader;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use weft_state::Changes;
 
 use super::quorum_read::{self, ReadPoint};
@@ -53,7 +53,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     loop {
         let is_blocked = is_blocked(&core);
         if !space.is_full() && !is_blocked {
-            drop(timeout(IDLE, space.wait_for(|state| state == DiskState::Full)).await);
+            drop(timeout_at(weft_tasks::next_tick(IDLE), space.wait_for(|state| state == DiskState::Full)).await);
             continue;
         }
         if let Leader::Remote(leader) = core.leader()

@@ -22,7 +22,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use uuid::Uuid;
 use weft_model::{Command, SessionId, Topic, failpoint};
 use weft_state::{ProposeError, StateView, Store, Subscription};
@@ -111,7 +111,7 @@ impl Timers {
                 self.lead(term).await;
                 *self.inner.lock() = Inner::default();
             }
-            sleep(CHECK_INTERVAL).await;
+            sleep_until(weft_tasks::next_tick(CHECK_INTERVAL)).await;
         }
     }
 
@@ -169,7 +169,7 @@ impl Timers {
 
     /// Waits until a session timer is due, the state has changed or a proposal has completed.
     async fn wait(&self, next: Option<Instant>, changes: &mut Subscription, proposals: &mut JoinSet<ProposalResult>) {
-        let next_check = Instant::now() + CHECK_INTERVAL;
+        let next_check = weft_tasks::next_tick(CHECK_INTERVAL);
         // While no further proposal can start, a timer that is due must not end the wait.
         let until = match next {
             Some(next) if proposals.len() < PROPOSALS_MAX => next.min(next_check),

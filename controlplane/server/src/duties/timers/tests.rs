@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::time::sleep;
 
 use weft_model::catalog::Node;
 use weft_model::kv::KvVerb;
