@@ -9,7 +9,7 @@ use super::{act, look, read};
 use crate::route::Access::{AclRead, AclWrite, AnyServiceWrite, NodeRead, Open, ServiceRead, ServiceWrite};
 use crate::route::Route;
 use crate::route::{Scans, SecretId};
-use crate::v1::{closed_ports, defaults, listeners, machine_groups, machines, mesh_status};
+use crate::v1::{agent, closed_ports, defaults, listeners, machine_groups, machines, mesh_status};
 
 pub(super) const ROUTES: &[Route] = &[
     look!(endpoints::LIST, AclRead, machines::list).scans_all(Rows::Nodes),
@@ -39,5 +39,6 @@ pub(super) const ROUTES: &[Route] = &[
         .on_client_agents()
         .keeps(Kept::Check)
         .audit(Audit::Heartbeat),
+    act!(endpoints::CHANGES, Open, agent::changes).on_client_agents(),
     look!(endpoints::SERVICE_TOKENS, Open, machines::token_directory).on_client_agents(),
 ];

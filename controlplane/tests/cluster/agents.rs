@@ -611,3 +611,35 @@ async fn an_agent_leaves_a_leader_that_has_lost_its_quorum() {
     })
     .await;
 }
+
+/// The index of the agent's last change, after a wait for one that differs from `known`.
+async fn last_change(agent: &Server, known: &str, wait: &str) -> String {
+    let reply = agent.try_send("GET", &format!("/v1/agent/changes?index={known}&wait={wait}"), "").await.unwrap();
+    reply.header("x-consul-index").unwrap_or_else(|| panic!("{}", reply.text())).to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_the_changes_of_an_agent_ends_only_with_its_own() {
+    let cluster = Cluster::formed(1).await;
+    let server = &cluster.servers[0];
+    let client = cluster.agent(1).await;
+
+    for (agent, other) in [(server, &client), (&client, server)] {
+        // The agent may still be writing its own node.
+        let ignores_others = async || {
+            let before = last_change(agent, "0", "10m").await;
+            other.put("/v1/agent/service/register", r#"{"Name": "other"}"#).await;
+            other.put("/v1/agent/service/deregister/other", "").await;
+            let after = last_change(agent, &before, "200ms").await;
+            if after == before { Ok(after) } else { Err(format!("{before} has become {after}")) }
+        };
+        let (known, _) = until_ok("the index stays", START, ignores_others).await;
+
+        let (changed, _) =
+            tokio::join!(last_change(agent, &known, "10m"), agent.put("/v1/agent/service/register", WEB));
+        assert_ne!(changed, known);
+
+        // An index from before a restart of the agent may be greater.
+        assert_ne!(last_change(agent, "999999", "10m").await, "999999");
+    }
+}

@@ -1,8 +1,11 @@
 //! Machines that join with a token, and what transparent machines report.
 
+use std::time::Duration;
+
 use super::acl::Closing;
 use crate::Verb::{Delete, Get, Post, Put};
 use crate::documents;
+use crate::options::{INDEX, WAIT};
 use crate::parameter::{Named, boolean, group, parameters, text, texts};
 use crate::{Endpoint, Namespaces};
 
@@ -120,7 +123,20 @@ pub const SERVICE_TOKENS: Endpoint<(), (), documents::ServiceTokens> = Endpoint:
 )
 .of_agent();
 
+pub const CHANGES: Endpoint<Since, (), ()> = Endpoint::new(
+    Get,
+    "/v1/agent/changes",
+    Namespaces::Ignored,
+    "Wait until this agent's node, service instances or checks change",
+)
+.of_agent();
+
 parameters! {
+    pub struct Since {
+        index: Option<u64> = INDEX.about("The last X-Consul-Index of this endpoint: wait until it is a different one."),
+        wait: Option<Duration> = WAIT.about("The longest time to wait for a change."),
+    }
+
     pub struct OfNode {
         node: String = text("node", "List only this machine."),
     }

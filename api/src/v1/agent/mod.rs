@@ -1,6 +1,7 @@
 //! `/v1/agent`: the agent itself, and the service instances and checks registered with it. These are the ones of its
 //! node in the replicated catalog.
 
+mod changes;
 pub(crate) mod check;
 pub(crate) mod connect;
 mod describe;
@@ -16,6 +17,7 @@ mod reload;
 mod service;
 mod token;
 
+pub(crate) use changes::changes;
 pub(crate) use check::{checks, deregister_check, fail, pass, register_check, update, warn};
 pub(crate) use connect::{authorize, leaf, roots};
 pub(crate) use describe::{itself, version, xds};

@@ -10,6 +10,7 @@ const EXCEPTIONS: &[Exception] = &[
         "The endpoint needs no token.",
         &[
             ("GET /v1/acl/replication", "token"),
+            ("GET /v1/agent/changes", "token"),
             ("GET /v1/agent/connect/ca/roots", "token"),
             ("GET /v1/agent/service-tokens", "token"),
             ("GET /v1/agent/version", "token"),
@@ -38,8 +39,9 @@ const EXCEPTIONS: &[Exception] = &[
         ],
     ),
     (
-        "The query waits for a change of a hash instead of an index.",
+        "The query waits for a different hash or index instead of a greater index.",
         &[
+            ("GET /v1/agent/changes", "index wait"),
             ("GET /v1/agent/service/{service_id}", "hash"),
             ("GET /v1/event/list", "index wait"),
             ("GET /v1/weft/status", "index wait"),
