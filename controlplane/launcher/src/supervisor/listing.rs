@@ -13,6 +13,8 @@ use weft_model::catalog::ServiceKind;
 use weft_proxy_lite::StateDir;
 use weft_state::wire::service::AgentService;
 
+use crate::agent_changes::AgentChanges;
+
 /// How long the agent may take to list its sidecars.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// The file with the IDs of the sidecars. [`super::dir_name`] gives no proxy a directory of this name.
@@ -24,8 +26,38 @@ pub(super) struct Listing {
     pub(super) failure: Option<Failure>,
 }
 
+/// The sidecars that are registered with the agent.
+pub struct AllSidecars {
+    client: Client,
+    /// Their IDs are saved here, for a start without the agent.
+    pub(super) dir: StateDir,
+    changes: AgentChanges,
+    /// The result of the last listing, unless it has failed.
+    listed: Option<BTreeSet<String>>,
+}
+
+impl AllSidecars {
+    pub fn new(client: Client, dir: StateDir) -> Self {
+        let changes = AgentChanges::watch(client.clone());
+        Self { client, dir, changes, listed: None }
+    }
+
+    /// Repeats the last listing while the agent has no news.
+    pub(super) async fn list(&mut self, running: BTreeSet<String>) -> Listing {
+        if !self.changes.take()
+            && let Some(ids) = &self.listed
+        {
+            return Listing { ids: ids.clone(), failure: None };
+        }
+
+        let listing = ask(&self.client, &self.dir, running).await;
+        self.listed = listing.failure.is_none().then(|| listing.ids.clone());
+        listing
+    }
+}
+
 /// Asks the agent for its sidecars. If that fails, the listing has the `running` proxies and those of the saved list.
-pub(super) async fn list(client: &Client, dir: &StateDir, running: BTreeSet<String>) -> Listing {
+async fn ask(client: &Client, dir: &StateDir, running: BTreeSet<String>) -> Listing {
     let query = async {
         let client = client.clone().with_service_tokens().await?;
         registered_sidecars(&client, &running).await

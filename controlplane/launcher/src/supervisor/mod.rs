@@ -18,7 +18,6 @@ use serde_json::Value;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
-use weft_client::Client;
 use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::process::stop_signal;
@@ -28,6 +27,8 @@ use weft_supervisor::{Children, OnTimeout, Policy, Processes as _, Shutdown, Ste
 
 use crate::transparent::Unit;
 use listing::Listing;
+
+pub use listing::AllSidecars;
 
 /// How often the processes are compared with the registered sidecars.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,8 +54,8 @@ pub(crate) const FORMER: &str = "WEFT_FORMER_PROXIES";
 pub enum Sidecars {
     /// The sidecar or gateway that the command line selects, by this ID.
     One(String),
-    /// All sidecars that are registered with the agent. Their IDs are saved in the directory, for a start without the agent.
-    All(Box<Client>, StateDir),
+    /// All sidecars that are registered with the agent.
+    All(Box<AllSidecars>),
     /// The sidecars of a transparent machine.
     Machine(Box<Unit>),
 }
@@ -289,7 +290,7 @@ impl Proxies {
     /// Stops all proxy processes. Each one first finishes its requests.
     async fn stop(self) {
         let shutdown = match self.sidecars {
-            Sidecars::One(_) | Sidecars::All(..) => SHUTDOWN,
+            Sidecars::One(_) | Sidecars::All(_) => SHUTDOWN,
             // systemd kills only the main process of this unit.
             Sidecars::Machine(_) => Shutdown { on_timeout: OnTimeout::Kill, ..SHUTDOWN },
         };
@@ -306,7 +307,7 @@ impl Sidecars {
     async fn list(&mut self, running: BTreeMap<String, i32>) -> Listing {
         match self {
             Self::One(id) => Listing { ids: BTreeSet::from([id.clone()]), failure: None },
-            Self::All(client, dir) => listing::list(client, dir, running.into_keys().collect()).await,
+            Self::All(all) => all.list(running.into_keys().collect()).await,
             Self::Machine(machine) => Listing { ids: machine.reconcile(running), failure: None },
         }
     }
@@ -314,14 +315,14 @@ impl Sidecars {
     /// Returns when something has changed that should not wait for the next round.
     async fn changed(&mut self) {
         match self {
-            Self::One(_) | Self::All(..) => std::future::pending().await,
+            Self::One(_) | Self::All(_) => std::future::pending().await,
             Self::Machine(machine) => machine.changed().await,
         }
     }
 
     fn policy(&self) -> Policy {
         let hot_restart = match self {
-            Self::One(_) | Self::All(..) => true,
+            Self::One(_) | Self::All(_) => true,
             Self::Machine(machine) => machine.has_hot_restarts(),
         };
         Policy { restart_pause: RESTART_PAUSE, hot_restart, max_generations: None }
@@ -331,7 +332,7 @@ impl Sidecars {
     fn runs_elsewhere(&self, id: &str) -> bool {
         match self {
             Self::One(_) => false,
-            Self::All(_, dir) => StateDir::is_locked(&dir.path().join(dir_name(id))),
+            Self::All(all) => StateDir::is_locked(&all.dir.path().join(dir_name(id))),
             Self::Machine(machine) => machine.is_disabled(),
         }
     }
@@ -339,7 +340,7 @@ impl Sidecars {
     fn spawn(&self, program: &Program, id: &str) -> io::Result<Child> {
         match self {
             Self::One(_) => program.proxy_command().spawn(),
-            Self::All(..) => {
+            Self::All(_) => {
                 let flags = ["--all=false", &format!("--proxy-id={id}"), "--admin-bind=127.0.0.1:0"];
                 program.proxy_command().args(flags).spawn()
             }

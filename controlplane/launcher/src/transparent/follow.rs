@@ -24,8 +24,8 @@ use super::machine::UdpPorts;
 use super::published::Published;
 use super::registered::{Registered, Sidecar};
 use super::self_registration::Selection;
+use crate::agent_changes::{AgentChanges, PAUSE_MIN};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after the egress settings could not be read.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -101,7 +101,8 @@ impl Follower {
     }
 }
 
-/// Calls [`sync_sidecars`] forever. An error is logged unless the previous round had the same one.
+/// Calls [`sync_sidecars`] whenever the agent or the report has changed, and until it succeeds. An error is
+/// logged unless the previous round had the same one.
 async fn follow_sidecars(
     client: Client,
     saved: Registered,
@@ -111,6 +112,7 @@ async fn follow_sidecars(
     // Wait for the first report, which means that the nftables rules protect the agent's ports.
     let _ = reports.changed().await;
 
+    let mut changes = AgentChanges::watch(client.clone());
     let mut previous_error = None;
     loop {
         let previous = published.get().unwrap_or_else(|| saved.clone());
@@ -128,7 +130,13 @@ async fn follow_sidecars(
         }
         previous_error = error;
 
-        sleep(POLL_INTERVAL).await;
+        sleep(PAUSE_MIN).await;
+        if previous_error.is_none() {
+            tokio::select! {
+                () = changes.next() => {}
+                _ = reports.wait_for(|new| new.faults != report.faults || new.self_registering != report.self_registering) => {}
+            }
+        }
     }
 }
 
@@ -245,7 +253,7 @@ async fn follow_settings(
         published.set(Some(settings));
         // A query with index 0 would not block.
         index = answer.index().max(1);
-        sleep(POLL_INTERVAL).await;
+        sleep(PAUSE_MIN).await;
     }
 }
 
@@ -269,7 +277,7 @@ async fn follow_egress(
         }
         is_failing = result.is_err();
 
-        sleep(if is_failing { RETRY_INTERVAL } else { POLL_INTERVAL }).await;
+        sleep(if is_failing { RETRY_INTERVAL } else { PAUSE_MIN }).await;
     }
 }
 

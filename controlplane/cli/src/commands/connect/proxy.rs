@@ -20,7 +20,7 @@ use weft_client::env::Env;
 use weft_client::failure::{CommandResult, Context, DONE, Failure};
 use weft_client::process::stop_signal;
 use weft_launcher::envoy::bootstrap;
-use weft_launcher::supervisor::{self, Sidecars};
+use weft_launcher::supervisor::{self, AllSidecars, Sidecars};
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::core::node::UserAgentVersionType;
 use weft_proto::google::protobuf::value::Kind;
@@ -124,7 +124,8 @@ impl Proxy {
             let dir = default_dir(env, "");
             // The lock prevents a second supervisor: each of the two would take over the other's proxies.
             let lock = StateDir::open(dir.clone()).context(dir.display())?;
-            return supervisor::run(Sidecars::All(Box::new(self.sidecar.client(env)?), lock), env).await;
+            let all = AllSidecars::new(self.sidecar.client(env)?, lock);
+            return supervisor::run(Sidecars::All(Box::new(all)), env).await;
         }
         if self.supervise {
             if self.state_dir.as_ref().is_some_and(|dir| dir.is_empty()) {
