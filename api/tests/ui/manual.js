@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { browser } from './support/browser.js';
+import { WAIT_MAX_MS, browser } from './support/browser.js';
 
 const BUILD = fileURLToPath(new URL('../../../scripts/manual.sh', import.meta.url));
 
@@ -24,6 +24,7 @@ export function manual() {
   it('a search finds the answer among its first three results', async () => {
     const site = await mkdtemp(`${tmpdir()}/weft-manual-`);
     const tab = await browser.newPage();
+    tab.setDefaultTimeout(WAIT_MAX_MS);
     try {
       await promisify(execFile)(BUILD, [process.env.WEFT_BIN, site]);
       await tab.goto(`file://${site}/reference/dns.html`);

@@ -15,6 +15,7 @@ const FLAGS = [
   '--disable-component-update',
   '--disable-sync',
 ];
+export const WAIT_MAX_MS = 60_000;
 export const WIDE = { width: 1400, height: 900 };
 export const NARROW = { width: 375, height: 700 };
 
@@ -32,7 +33,7 @@ export async function withTab(agent, use, { token = agent.token, expected = /^$/
     baseURL: `${agent.origin}/ui/dc1/`,
     reducedMotion: 'reduce',
   });
-  context.setDefaultTimeout(60_000);
+  context.setDefaultTimeout(WAIT_MAX_MS);
   const faults = [];
   context.on('console', (message) => {
     const text = `${message.text()} ${message.location().url}`;
