@@ -26,7 +26,7 @@ use weft_policy::status::{
     AgentReport, Code, DatacenterDigest, Grade, Observation, Subject, SubjectKind, TroubledCall,
 };
 use weft_policy::verdicts::{Health, sick};
-use weft_state::{State, StateView};
+use weft_state::{Rows, State, StateView};
 
 use super::evidence::{AgentFacts, CallFigures, Calls, Evidence, StoredCertificate};
 use super::{diagnoses, instances};
@@ -64,18 +64,24 @@ pub(super) async fn collect(host: &Host, state: &Arc<State>) -> (Evidence, Datac
         host.cluster.leader()?;
         timeout(2 * ANSWER_MAX, server.cluster.autopilot_health()).await.ok()?.ok()
     };
-    let (health, reports, listed, minute, newest, symptoms, refusals, limits, streams, digests) = futures::join!(
-        health,
-        reports(host, server),
-        proxies::of_all_services(host, state),
-        server.edges.summary(window(MINUTE)),
-        server.edges.summary(window(NEWEST)),
-        server.all.ask(SYMPTOMS, &(), ANSWER_MAX),
-        server.all.ask(REFUSALS, &last_minute, ANSWER_MAX),
-        server.all.ask(LIMITS, &(), ANSWER_MAX),
-        peering_streams(server, state),
-        server.datacenters.digests(),
-    );
+    let answers = Box::pin(async {
+        futures::join!(
+            health,
+            reports(host, server),
+            proxies::of_all_services(host, state),
+            server.edges.summary(window(MINUTE)),
+            server.edges.summary(window(NEWEST)),
+            server.all.ask(SYMPTOMS, &(), ANSWER_MAX),
+            server.all.ask(REFUSALS, &last_minute, ANSWER_MAX),
+            server.all.ask(LIMITS, &(), ANSWER_MAX),
+            peering_streams(server, state),
+            server.datacenters.digests(),
+        )
+    });
+    // In a large mesh, this server needs a fifth of a second for its own answers, and Raft must not wait for that.
+    let is_large = Queue::of_list(state, Rows::Mesh).is_some();
+    let (health, reports, listed, minute, newest, symptoms, refusals, limits, streams, digests) =
+        if is_large { Queue::Status.drive(answers).await } else { answers.await };
 
     evidence.expected_servers = host.status.expected_servers();
     evidence.servers = health.map(Into::into);
