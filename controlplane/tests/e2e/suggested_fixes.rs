@@ -11,7 +11,7 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
-use weft_testkit::{Agent, Http1, ProxyKind, Scratch, Sidecar, binary, free_port, repository, until_ok};
+use weft_testkit::{Agent, Http1, ProxyKind, Scratch, Sidecar, binary, free_port, until_ok};
 
 const WITHIN: Duration = Duration::from_secs(40);
 /// The number of meshes among which the faults are divided: most of the time passes between reports.
@@ -37,8 +37,7 @@ async fn the_other_half_of_the_faults() {
 
 /// Tries every second fault, beginning with the one at `first`.
 async fn try_faults(kind: ProxyKind, first: usize) {
-    let table = std::fs::read_to_string(repository().join("controlplane/tests/e2e/suggested_fixes.table")).unwrap();
-    let mut parts = table.split("\n== ");
+    let mut parts = include_str!("suggested_fixes.table").split("\n== ");
     let wanted = std::env::var("FAULTS").unwrap_or_default();
     let functions = parts.next().unwrap();
     let faults = Mutex::new(
@@ -65,14 +64,14 @@ async fn try_faults(kind: ProxyKind, first: usize) {
     assert!(errors.is_empty(), "{errors}");
 }
 
-struct Fault<'a>(&'a str);
+struct Fault(&'static str);
 
-impl Fault<'_> {
+impl Fault {
     fn title(&self) -> &str {
         self.0.lines().next().unwrap()
     }
 
-    fn all<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+    fn all(&self, key: &'static str) -> impl Iterator<Item = &'static str> {
         self.0.lines().skip(1).filter_map(move |line| Some(line.strip_prefix(key)?.strip_prefix(':')?.trim()))
     }
 }
@@ -115,13 +114,16 @@ impl World {
         world
     }
 
-    async fn try_out(&mut self, fault: &Fault<'_>) -> Result<(), String> {
+    async fn try_out(&mut self, fault: &Fault) -> Result<(), String> {
         for action in ["@api 200", "@other 200", "reset"].into_iter().chain(fault.all("given")) {
             self.act(action).await?;
         }
         let request = fault.all("call").next().unwrap_or("1 /ok");
         let ask = format!("weft troubleshoot web api {}", fault.all("flags").next().unwrap_or_default());
         self.until_green("1 /ok", "weft troubleshoot web api").await?;
+        for text in fault.all("rejects") {
+            self.sidecars[0].process.expect_complaint(text);
+        }
         for action in fault.all("break") {
             self.act(action).await?;
         }
@@ -131,11 +133,12 @@ impl World {
         let cause = printed.split_once('✕').unwrap_or_default().1;
         let is_named = fault.all("cause").all(|text| cause.contains(&text.replace("$API", &self.ports[0].to_string())));
         let commands: Vec<_> = cause.lines().filter(|line| line.starts_with("    ")).collect();
-        if code != 2 || !is_named || commands.is_empty() == fault.all("by hand").next().is_none() {
+        let by_hand = Vec::from_iter(fault.all("by hand"));
+        if code != 2 || !is_named || commands.is_empty() == by_hand.is_empty() {
             return Err(format!("another cause or fix:\n{printed}"));
         }
         let before = self.shell("kept").await.1;
-        for action in commands.into_iter().chain(fault.all("by hand")) {
+        for action in commands.into_iter().chain(by_hand) {
             self.act(action).await?;
         }
         self.until_green(request, &ask).await.map_err(|why| format!("{printed}after the fix: {why}"))?;
