@@ -14,7 +14,8 @@ async fn a_secondary_reports_its_link_and_its_own_backups() {
     let [dc1, dc2] = &mut cluster.servers[..] else { panic!("two servers") };
     until_gauge(dc2, "federation.reachable", |value| value == 1.0).await;
     until_gauge(dc2, "federation.lag_seconds", |value| value < 15.0).await;
-    assert_status(dc1, "✓ Lag").await;
+    // The primary learns the lag later than the secondary.
+    until_ok("the primary knows the lag", 40 * SECOND, async || status_shows(dc1, "✓ Lag").await).await;
 
     let once = ["snapshot", "agent", "--interval=0", "--retain=1", "--local-path", folder.to_str().unwrap()];
     let back_up = async |server: &Server, flags: &[&str]| command(server, &[&once[..], flags].concat()).await;
@@ -167,9 +168,13 @@ async fn command(server: &Server, words: &[&str]) -> Output {
 }
 
 async fn assert_status(server: &Server, wanted: &str) {
+    status_shows(server, wanted).await.unwrap_or_else(|printed| panic!("{printed}"));
+}
+
+async fn status_shows(server: &Server, wanted: &str) -> Result<(), String> {
     let status = command(server, &["status"]).await;
     let words = Vec::from_iter(status.stdout.split_whitespace()).join(" ");
-    assert!(words.contains(wanted), "{}{}", status.stdout, status.stderr);
+    if words.contains(wanted) { Ok(()) } else { Err(format!("{}{}", status.stdout, status.stderr)) }
 }
 
 async fn until_gauge(server: &Server, name: &str, fits: fn(f64) -> bool) {
