@@ -283,3 +283,27 @@ async fn a_change_is_refused_while_another_one_does_not_finish() {
     drop(other_change);
     leader.raft.add_learner(2, member(2)).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_sends_heartbeats_only_while_the_cluster_has_another_member() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.run(2).await.unwrap();
+    let leader = cluster.node(1);
+    let heartbeats_become = async |expected| {
+        let until = Instant::now() + PATIENCE;
+        while leader.raft.core.raft.runtime_config().is_heartbeat_enabled() != expected {
+            assert!(Instant::now() < until, "expected heartbeats: {expected}");
+            sleep(Duration::from_millis(10)).await;
+        }
+    };
+    heartbeats_become(false).await;
+
+    leader.raft.add_learner(2, member(2)).await.unwrap();
+    heartbeats_become(true).await;
+
+    leader.raft.remove(2).await.unwrap();
+    heartbeats_become(false).await;
+    leader.write("alone-again").await.unwrap();
+    leader.raft.read_index().await.unwrap();
+    assert!(leader.raft.contact().known_leader);
+}
