@@ -24,6 +24,8 @@ use super::{JOIN, incarnation};
 
 /// How often the state machine of cluster formation is polled.
 const TICK: Duration = Duration::from_millis(100);
+/// The same for a server that is a cluster of its own. A request of another server is handled at once.
+const TICK_ALONE: Duration = Duration::from_secs(1);
 /// The time limit for another server's answer while a cluster forms.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
 /// The time limit for the leader to add a server.
@@ -108,13 +110,16 @@ impl Driver {
     /// Runs cluster formation until its handles are dropped or this server must stop.
     pub(super) async fn run(mut self) {
         let mut ticks = weft_tasks::ticks(TICK);
+        let mut ticks_alone = weft_tasks::ticks(TICK_ALONE);
         while self.status.borrow().stop.is_none() {
+            let is_alone = self.machine.leads_alone();
             let input = tokio::select! {
                 input = self.inputs.recv() => match input {
                     Some(input) => Some(input),
                     None => return,
                 },
-                _ = ticks.tick() => None,
+                _ = ticks.tick(), if !is_alone => None,
+                _ = ticks_alone.tick(), if is_alone => None,
             };
             self.reap_tasks();
             let stepped = match input {

@@ -196,6 +196,11 @@ impl Machine {
         self.view.initialized && self.is_open()
     }
 
+    /// Whether this server leads a cluster of its own, and knows of no other server.
+    pub(super) fn leads_alone(&self) -> bool {
+        self.is_settled() && self.view.leads && self.view.members.len() == 1 && self.targets().is_empty()
+    }
+
     /// This server's hello.
     pub(crate) fn hello(&self, now: Now) -> Hello {
         Hello {

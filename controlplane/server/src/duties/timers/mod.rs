@@ -29,8 +29,10 @@ use weft_state::{ProposeError, StateView, Store, Subscription};
 
 use self::session_ttl::{Expired, SessionTimers};
 
-/// How often to check whether this server is the leader.
+/// How often a follower checks whether it has become the leader.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a leader checks whether it still leads. It also does so before each renewal and each expiry.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a session renewal waits until this leader has started its timers, or until a pending expiry is applied.
 const RENEW_MAX: Duration = Duration::from_secs(5);
 /// The maximum number of commands for expired timers that are proposed at the same time.
@@ -169,7 +171,7 @@ impl Timers {
 
     /// Waits until a session timer is due, the state has changed or a proposal has completed.
     async fn wait(&self, next: Option<Instant>, changes: &mut Subscription, proposals: &mut JoinSet<ProposalResult>) {
-        let next_check = weft_tasks::next_tick(CHECK_INTERVAL);
+        let next_check = weft_tasks::next_tick(LEADER_CHECK_INTERVAL);
         // While no further proposal can start, a timer that is due must not end the wait.
         let until = match next {
             Some(next) if proposals.len() < PROPOSALS_MAX => next.min(next_check),
