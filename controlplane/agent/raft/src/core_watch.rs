@@ -1,5 +1,5 @@
-//! Watches a running Raft: follows its members, aborts the process when openraft's core has died, and saves the
-//! watermark, a lower bound for the end of the log.
+//! Watches a running Raft: aborts the process when openraft's core has died, and saves the watermark, a lower bound for
+//! the end of the log.
 //!
 //! Without a core, a server would answer reads from its last state forever.
 
@@ -34,7 +34,6 @@ pub(crate) async fn watch(core: Arc<Core>) {
             let metrics = metrics.borrow_watched();
             note_removed(&core, &metrics, &mut known_members);
             note_leading(&core, &metrics);
-            switch_heartbeats(&core, &metrics);
             log_new_leader(&metrics, &mut logged_leader);
         }
 
@@ -57,21 +56,6 @@ pub(crate) async fn watch(core: Arc<Core>) {
                 }
             }
         }
-    }
-}
-
-/// Whether the cluster has another voter or a learner, or one whose removal is not committed yet.
-pub(crate) fn has_other_members(metrics: &ServerMetrics) -> bool {
-    let mut members = metrics.membership_config.nodes().chain(metrics.committed_membership_config.nodes());
-    members.any(|(id, _)| *id != metrics.id)
-}
-
-/// A heartbeat without a receiver would only wake this server.
-fn switch_heartbeats(core: &Core, metrics: &ServerMetrics) {
-    let switches = core.raft.runtime_config();
-    let has_receiver = has_other_members(metrics);
-    if switches.is_heartbeat_enabled() != has_receiver {
-        switches.heartbeat(has_receiver);
     }
 }
 

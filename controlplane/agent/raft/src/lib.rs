@@ -23,6 +23,7 @@ mod fatal;
 mod forward;
 mod forward_result;
 mod full_disk;
+mod heartbeat_switch;
 mod inbound;
 mod last_contact;
 mod leader_calls;

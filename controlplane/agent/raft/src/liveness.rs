@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use weft_model::mutant::{Mutant, active};
 
 use crate::core::Core;
-use crate::core_watch::has_other_members;
+use crate::heartbeat_switch::has_other_members;
 use crate::leader_transfer;
 use crate::types::{LogId, Metrics};
 use probe::{Answers, Successor};
@@ -34,7 +34,7 @@ pub(crate) use disk_latency::DiskLatency;
 /// Watches this server's part in Raft. Runs until Raft ends.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut commits = CommitWatch { committed: None, since: Instant::now() };
-    let mut members = core.raft.server_metrics();
+    let mut server_metrics = core.raft.server_metrics();
     loop {
         sleep_until(weft_tasks::next_tick(core.config.heartbeat)).await;
 
@@ -48,9 +48,9 @@ pub(crate) async fn run(core: Arc<Core>) {
             core.progress.is_ready_to_lead.store(false, Ordering::Relaxed);
         }
 
-        if condition == Condition::Healthy && !has_other_members(&members.borrow_and_update()) {
+        if condition == Condition::Healthy && !has_other_members(&server_metrics.borrow_and_update()) {
             // A server on its own has nothing to watch. The wait fails only if Raft has ended.
-            let Ok(()) = members.changed().await else { return };
+            let Ok(()) = server_metrics.changed().await else { return };
             commits.since = Instant::now();
         }
     }

@@ -27,6 +27,7 @@ use crate::disk;
 use crate::error::{LeaderError, ReadError, StartError};
 use crate::forward::Forward;
 use crate::full_disk::{self, Reports, mirror, quorum_read, shorten};
+use crate::heartbeat_switch;
 use crate::inbound::PeerHandler;
 use crate::last_contact::LastContact;
 use crate::leader_calls::{self, EncodedCall};
@@ -72,6 +73,7 @@ struct Running {
     proposer: AbortOnDropHandle<()>,
     _watch: AbortOnDropHandle<()>,
     _read_rounds: AbortOnDropHandle<()>,
+    _heartbeat_switch: AbortOnDropHandle<()>,
     _liveness: AbortOnDropHandle<()>,
     _verifier: AbortOnDropHandle<()>,
     _disk: [AbortOnDropHandle<()>; 4],
@@ -165,6 +167,7 @@ impl Raft {
             dir_released,
             _watch: watch,
             _disk: disk_tasks,
+            _heartbeat_switch: spawn_owned(heartbeat_switch::run(Arc::clone(&core))),
             _liveness: spawn_owned(liveness::run(Arc::clone(&core))),
             _read_rounds: spawn_owned(read_loop.run(Arc::clone(&core))),
             proposer: spawn_owned(proposer::run(Arc::clone(&core), proposals)),

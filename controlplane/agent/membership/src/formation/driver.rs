@@ -24,7 +24,7 @@ use super::{JOIN, incarnation};
 
 /// How often the state machine of cluster formation is polled.
 const TICK: Duration = Duration::from_millis(100);
-/// The same for a server that is a cluster of its own. A request of another server is handled at once.
+/// How often it is polled on a server that is a cluster of its own. Requests of other servers do not wait for that.
 const TICK_ALONE: Duration = Duration::from_secs(1);
 /// The time limit for another server's answer while a cluster forms.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
