@@ -127,13 +127,16 @@ pub const CHANGES: Endpoint<Since, (), ()> = Endpoint::new(
     Get,
     "/v1/agent/changes",
     Namespaces::Ignored,
-    "Wait until this agent's node, service instances or checks change",
+    "Wait until this agent's node, service instances or checks change; the response has no body",
 )
 .of_agent();
 
 parameters! {
     pub struct Since {
-        index: Option<u64> = INDEX.about("The last X-Consul-Index of this endpoint: wait until it is a different one."),
+        index: Option<u64> = INDEX.about(
+            "The last X-Consul-Index of this endpoint: wait until it is a different one. Leave it out after a failed \
+             request, because an agent that has restarted may repeat an index.",
+        ),
         wait: Option<Duration> = WAIT.about("The longest time to wait for a change."),
     }
 
