@@ -45,7 +45,7 @@ pub(super) fn run(dir: &Path, identity: &Identity, reason: SetAside) -> anyhow::
     let folder = free_folder(&parent, reason)?;
     fs::rename(&incomplete, &folder)?;
     sync(&[&parent])?;
-    tracing::warn!("joining as a new server; the previous files are in {}", folder.display());
+    tracing::warn!("starting as a new server; the previous files are in {}", folder.display());
     Ok(())
 }
 
