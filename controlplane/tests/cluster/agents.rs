@@ -613,9 +613,25 @@ async fn an_agent_leaves_a_leader_that_has_lost_its_quorum() {
 }
 
 /// The index of the agent's last change, after a wait for one that differs from `known`.
-async fn last_change(agent: &Server, known: &str, wait: &str) -> String {
+async fn last_change(agent: &Server, known: u64, wait: &str) -> u64 {
     let reply = agent.try_send("GET", &format!("/v1/agent/changes?index={known}&wait={wait}"), "").await.unwrap();
-    reply.header("x-consul-index").unwrap_or_else(|| panic!("{}", reply.text())).to_owned()
+    reply.header("x-consul-index").unwrap_or_else(|| panic!("{}", reply.text())).parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restarted_agent_repeats_no_index_of_its_changes() {
+    let cluster = Cluster::formed(1).await;
+    let mut agent = cluster.agent(1).await;
+    for _ in 0..10 {
+        agent.put("/v1/agent/service/register", WEB).await;
+        agent.put("/v1/agent/service/deregister/web1", "").await;
+    }
+    let before = last_change(&agent, 0, "10m").await;
+
+    agent.kill();
+    agent.restart();
+    agent.get("/v1/agent/self").await;
+    assert!(last_change(&agent, 0, "10m").await > before);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -627,19 +643,19 @@ async fn a_wait_for_the_changes_of_an_agent_ends_only_with_its_own() {
     for (agent, other) in [(server, &client), (&client, server)] {
         // The agent may still be writing its own node.
         let ignores_others = async || {
-            let before = last_change(agent, "0", "10m").await;
+            let before = last_change(agent, 0, "10m").await;
             other.put("/v1/agent/service/register", r#"{"Name": "other"}"#).await;
             other.put("/v1/agent/service/deregister/other", "").await;
-            let after = last_change(agent, &before, "200ms").await;
+            let after = last_change(agent, before, "200ms").await;
             if after == before { Ok(after) } else { Err(format!("{before} has become {after}")) }
         };
         let (known, _) = until_ok("the index stays", START, ignores_others).await;
 
-        let (changed, _) =
-            tokio::join!(last_change(agent, &known, "10m"), agent.put("/v1/agent/service/register", WEB));
+        let (changed, _) = tokio::join!(last_change(agent, known, "10m"), agent.put("/v1/agent/service/register", WEB));
         assert_ne!(changed, known);
 
-        // An index from before a restart of the agent may be greater.
-        assert_ne!(last_change(agent, "999999", "10m").await, "999999");
+        // An index from before a restart of the agent is greater if the clock has gone back.
+        let greater = changed + 1_000_000;
+        assert_ne!(last_change(agent, greater, "10m").await, greater);
     }
 }

@@ -133,10 +133,7 @@ pub const CHANGES: Endpoint<Since, (), ()> = Endpoint::new(
 
 parameters! {
     pub struct Since {
-        index: Option<u64> = INDEX.about(
-            "The last X-Consul-Index of this endpoint: wait until it is a different one. Leave it out after a failed \
-             request, because an agent that has restarted may repeat an index.",
-        ),
+        index: Option<u64> = INDEX.about("The last X-Consul-Index of this endpoint: wait until it is a different one."),
         wait: Option<Duration> = WAIT.about("The longest time to wait for a change."),
     }
 
