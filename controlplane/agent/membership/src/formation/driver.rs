@@ -112,7 +112,7 @@ impl Driver {
         let mut ticks = weft_tasks::ticks(TICK);
         let mut ticks_alone = weft_tasks::ticks(TICK_ALONE);
         while self.status.borrow().stop.is_none() {
-            let is_alone = self.machine.leads_alone();
+            let is_alone = self.machine.is_only_server();
             let input = tokio::select! {
                 input = self.inputs.recv() => match input {
                     Some(input) => Some(input),

@@ -197,7 +197,7 @@ impl Machine {
     }
 
     /// Whether this server leads a cluster of its own, and knows of no other server.
-    pub(super) fn leads_alone(&self) -> bool {
+    pub(super) fn is_only_server(&self) -> bool {
         self.is_settled() && self.view.leads && self.view.members.len() == 1 && self.targets().is_empty()
     }
 

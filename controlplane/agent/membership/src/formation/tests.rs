@@ -39,6 +39,21 @@ fn a_single_server_bootstraps_at_once() {
 }
 
 #[test]
+fn a_leader_is_the_only_server_until_it_knows_of_another() {
+    let mut net = Net::new(7, 1, 1);
+    net.run(Duration::from_secs(1));
+    assert!(!net.servers[0].machine.is_only_server(), "it does not lead yet");
+
+    net.servers[0].view.leads = true;
+    net.run(Duration::from_secs(1));
+    assert!(net.servers[0].machine.is_only_server());
+
+    net.add(0);
+    net.run(Duration::from_secs(10));
+    assert!(!net.servers[0].machine.is_only_server());
+}
+
+#[test]
 fn a_founder_that_crashes_between_pledges_completes_the_bootstrap() {
     for steps in 1..30 {
         let mut net = Net::new(steps, 3, 3);
