@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use weft_testkit::Api;
 
@@ -12,6 +12,8 @@ const COLUMNS: [&str; 4] = ["memory KiB", "disk KiB", "snapshot KiB", "series"];
 const GROWTH_MAX: f64 = 0.1;
 /// The number of highest samples that a peak leaves out, because one can fall into the writing of a snapshot.
 const OUTLIERS: usize = 2;
+/// RocksDB deletes its write-ahead logs when they have 16 MiB, once it has written a table of up to 4 MiB.
+const WRITE_AHEAD_MAX: u64 = 20 << 20;
 
 /// One value for each of the `COLUMNS`.
 type Sample = [f64; 4];
@@ -45,8 +47,13 @@ impl Sizes {
     }
 
     fn add(&mut self, process: String, memory: u64, dir: &Path, metrics: &str) {
-        let disk: u64 = file_sizes(dir).iter().sum();
-        let snapshot = file_sizes(&dir.join("snapshots")).into_iter().max().unwrap_or(0);
+        // The cycle of the write-ahead logs can outlast a quarter, so they are held to their limit instead of their peaks.
+        let (logs, others): (Vec<_>, Vec<_>) = files(dir).into_iter().partition(File::is_write_ahead_log);
+        let write_ahead: u64 = logs.iter().map(|file| file.bytes).sum();
+        assert!(write_ahead <= WRITE_AHEAD_MAX, "the write-ahead logs of {process} have {write_ahead} bytes");
+
+        let disk: u64 = others.iter().map(|file| file.bytes).sum();
+        let snapshot = files(&dir.join("snapshots")).iter().map(|file| file.bytes).max().unwrap_or(0);
         let series = metrics.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).count();
         let sample = [memory as f64, disk as f64 / 1024.0, snapshot as f64 / 1024.0, series as f64];
         self.0.entry(process).or_default().push(sample);
@@ -109,16 +116,29 @@ impl fmt::Display for Trend {
     }
 }
 
-/// The sizes of all files below a directory. Its process may delete some meanwhile.
-fn file_sizes(dir: &Path) -> Vec<u64> {
-    let mut sizes = Vec::new();
+struct File {
+    path: PathBuf,
+    bytes: u64,
+}
+
+impl File {
+    /// RocksDB names them like `000012.log`.
+    fn is_write_ahead_log(&self) -> bool {
+        let stem = self.path.file_name().and_then(|name| name.to_str()?.strip_suffix(".log"));
+        stem.is_some_and(|stem| stem.parse::<u64>().is_ok())
+    }
+}
+
+/// All files below a directory. Its process may delete some meanwhile.
+fn files(dir: &Path) -> Vec<File> {
+    let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.is_dir() {
-            sizes.extend(file_sizes(&entry.path()));
+            found.extend(files(&entry.path()));
         } else {
-            sizes.push(metadata.len());
+            found.push(File { path: entry.path(), bytes: metadata.len() });
         }
     }
-    sizes
+    found
 }
