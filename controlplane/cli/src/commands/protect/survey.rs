@@ -31,6 +31,7 @@ pub(crate) struct Call {
     pub(super) need: Option<Need>,
     pub(super) allowed: Option<bool>,
     /// The rule that allows them.
+    #[cfg_attr(not(feature = "k8s"), expect(dead_code, reason = "only `weft k8s` reads the rule"))]
     pub(crate) allowed_by: Option<String>,
     /// The time of the last call, unless metrics show that it was within an hour.
     pub(super) last: Option<String>,
