@@ -48,6 +48,7 @@ is_admitted() { prints "^$1\$" call_from "$1"; }
 is_filtered() { fails_with 'No route to host|Permission denied' call_from "$1" --verbose; }
 # curl takes the sidecar's TLS alert for a response of HTTP/0.9.
 needs_tls() { fails_with 'Received HTTP/0.9|reset by peer' call_from "$1" --verbose; }
+is_closed() { fails_with 'Connection refused' call_from "$1" --verbose; }
 firewall_holds() { is_admitted 10.80.0.5 && is_admitted fd80::5 && is_filtered 10.80.0.9 && is_filtered fd80::9; }
 as_worker() { guest "systemd-run --quiet --wait --pipe --collect --uid worker --slice worker.slice $1"; }
 # `weft verify` probes as a slice only while a process runs in it.
@@ -182,7 +183,7 @@ firewalld_decides_as_before() {
 
 a_dead_application_refuses_connections() {
     guest 'systemctl stop api'
-    fails_with 'Connection refused' call_from 10.80.0.5 --verbose
+    is_closed 10.80.0.5
     guest 'systemctl start api'
     until_ok firewall_holds
 }
@@ -245,7 +246,7 @@ a_boot_without_a_module_and_ipv6_keeps_the_service_closed() {
     fails_with "$closed" front_calls_api --verbose
     add_rich_rule 'source address=10.80.0.1 port port=21000 protocol=tcp accept'
     until_ok mesh_works
-    needs_tls 10.80.0.5
+    is_closed 10.80.0.5
     fails_with "$closed" call_outside
 
     # firewalld would admit a redirected connection from anybody.
