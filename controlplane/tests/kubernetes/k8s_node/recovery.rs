@@ -13,6 +13,8 @@ use super::{CNI, Diagnosis, VALUES, application, intentions, service, until_answ
 
 /// The pods whose calls are allowed, as flags and names for kubectl.
 const CALLERS: [&str; 4] = ["-n shop built-in", "-n shop envoy", "-n nodes on-node", "-n default visitor"];
+/// The proxies that must stay in step: four callers with a proxy, three called pods, and the two pods of the gateway.
+const PROXIES: usize = 9;
 const PODS: &str = "for namespace in shop nodes; do
     kubectl -n $namespace get pods -o 'jsonpath={..metadata.uid} {..restartCount}'; done";
 const LOG: &str = "kubectl -n weft logs deploy/weft-controller --tail -1";
@@ -208,7 +210,7 @@ async fn heals<T>(name: &str, event: impl Future<Output = T>) -> usize {
         tokio::time::sleep(SECOND / 2).await;
         let listed = try_sh("weft proxies --all --context test").await.unwrap_or_else(|output| output);
         let rows: Vec<_> = listed.lines().filter(|line| line.contains("_proxy") && !line.contains("stolen")).collect();
-        if rows.len() == 8 && rows.iter().all(|row| row.contains("in step")) { Ok(()) } else { Err(listed) }
+        if rows.len() == PROXIES && rows.iter().all(|row| row.contains("in step")) { Ok(()) } else { Err(listed) }
     })
     .await;
     eprintln!("{name}: all proxies are in step after {:?}", start.elapsed());
