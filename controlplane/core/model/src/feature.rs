@@ -211,6 +211,9 @@ pub const LINKED_CLUSTERS: u32 = VERSION_0_5;
 /// source it is.
 pub const RENAMED_SOURCES: u32 = VERSION_0_5;
 
+/// The feature level from which a write also overrides a promotion that has led back to the written version.
+pub const RETURNING_CANARIES: u32 = VERSION_0_5;
+
 /// The feature level from which a `service-intentions` entry with a JWT requirement outlasts its last source.
 pub const JWT_WITHOUT_SOURCES: u32 = VERSION_0_5;
 

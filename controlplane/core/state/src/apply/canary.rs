@@ -53,7 +53,7 @@ impl Txn {
         // Servers write the progress together with the entries that it belongs to, as in a rollback.
         let is_by_servers = canary.progress.is_some() && former.is_none_or(|former| former.progress != canary.progress);
         let was = if is_by_servers { written } else { before.written_routes(name) };
-        let fitted = canary.after_write(was, written).map_err(ApplyError::refused)?;
+        let fitted = canary.after_write(was, written, self.state.level()).map_err(ApplyError::refused)?;
         self.put_config(fitted.into());
         Ok(())
     }
@@ -65,7 +65,8 @@ impl Txn {
         let is_declared = [MARK, KUBERNETES_OWNER].iter().any(|key| deleted.meta.contains_key(*key));
         let rest = Canary { promotions: deleted.all_promotions(), ..deleted.settings() };
         let written = self.state.written_routes(name);
-        let rest = rest.after_write(before.written_routes(name), written).map_err(ApplyError::refused)?;
+        let rest =
+            rest.after_write(before.written_routes(name), written, self.state.level()).map_err(ApplyError::refused)?;
         if is_declared {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use weft_model::Command;
 use weft_model::config_entry::canary::BOUNDS_MS;
 use weft_model::config_entry::{ConfigEntry, Kind, ServiceRouter, ServiceSplitter};
-use weft_model::feature::{CANARIES, DERIVED_CANARIES};
+use weft_model::feature::{CANARIES, DERIVED_CANARIES, RETURNING_CANARIES};
 use weft_state::State;
 use weft_state::history::LaterChanges;
 
@@ -445,6 +445,33 @@ fn a_promotion_lasts_until_somebody_writes_other_weights() {
         assert_eq!(world.splits(), "");
     }
     world.run(deletion());
+}
+
+#[test]
+fn a_write_overrides_a_promotion_that_has_led_back_to_the_written_version() {
+    let mut world = World::derived(json!({}));
+    world.act(Action::Promote);
+    world.start(json!({"From": "v2", "To": "v1"}));
+
+    // While the canary runs, the same write only records the earlier promotion.
+    let mut running = world.clone();
+    running.run(Command::Level(RETURNING_CANARIES));
+    running.write("service-resolver", resolver("v2"));
+    assert_eq!(running.splits(), "v2=80 v1=20");
+
+    world.act(Action::Promote);
+    assert_eq!(world.splits(), "v1=100");
+
+    // Until the upgrade is complete, all servers must apply the write as the older ones do.
+    let mut upgrading = world.clone();
+    upgrading.write("service-resolver", resolver("v2"));
+    assert_eq!(upgrading.splits(), "v1=100");
+
+    world.run(Command::Level(RETURNING_CANARIES));
+    world.write("service-resolver", resolver("v1"));
+    assert_eq!(world.splits(), "v1=100");
+    world.write("service-resolver", resolver("v2"));
+    assert_eq!(world.splits(), "");
 }
 
 #[test]

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::progress::WHOLE;
 use super::{Canary, Phase, Routing, Version};
 use crate::config_entry::{ServiceResolver, ServiceRouter, ServiceSplitter, Split};
+use crate::feature::RETURNING_CANARIES;
 
 /// The calls that the written entries give to one version go to another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,11 +141,11 @@ impl Canary {
         promotions
     }
 
-    /// This canary after a write has changed the entries of its service from `was` to `is`.
+    /// This canary after a write has changed the entries of its service from `was` to `is`, at this feature level.
     ///
     /// # Errors
     /// The write would have no effect, because the canary is running.
-    pub fn after_write(&self, was: Written<'_>, is: Written<'_>) -> Result<Self, CanaryRunning> {
+    pub fn after_write(&self, was: Written<'_>, is: Written<'_>, level: u32) -> Result<Self, CanaryRunning> {
         // A promotion ends once the written weights of its versions change.
         let mut next = self.clone();
         let before = was.splits();
@@ -154,7 +155,14 @@ impl Canary {
         });
 
         let Some(routing) = self.weighted() else { return Ok(next) };
-        if is.has(&routing.new) && routing.share(&self.base(was)) == routing.share(&next.base(is)) {
+        let keeps_base = is.has(&routing.new) && routing.share(&self.base(was)) == routing.share(&next.base(is));
+
+        // If the canary has led back to the written version, an earlier promotion hides the change from the base.
+        let written_shares = routing.share(&before).zip(routing.share(&after));
+        let overrides_promotion = level >= RETURNING_CANARIES
+            && self.phase() == Phase::Promoted
+            && written_shares.is_some_and(|(before, after)| before != after);
+        if keeps_base && !overrides_promotion {
             return Ok(next);
         }
 
