@@ -158,7 +158,7 @@ impl MachineFault {
                 "somebody has removed the rules of nftables in the last 15 minutes, and weft has written them again"
             }
             Self::Missing => {
-                "the rules of nftables are not in force for it, so anybody may reach the application without mutual TLS"
+                "the rules of nftables are not in force for it, so the application may be reachable without mutual TLS"
             }
             Self::Bypassed => "a probe without a certificate has bypassed its proxy",
             Self::ProxyDown => "its proxy does not listen, so the service is either unreachable or unprotected",
