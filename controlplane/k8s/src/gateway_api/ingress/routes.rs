@@ -48,10 +48,10 @@ impl Compiler<'_, '_, '_, '_> {
             Ok(routes) if host.is_refused() => (routes, 503),
             Ok(routes) => (routes, 404),
             Err(why) => {
+                let hosts =
+                    if name.is_empty() { "hosts without a rule".to_owned() } else { format!("the host {name:?}") };
                 for position in &host.ingresses {
-                    self.planned[*position]
-                        .faults
-                        .push(format!("all requests for the host {name:?} get status 500: {why}"));
+                    self.planned[*position].faults.push(format!("all requests for {hosts} get status 500: {why}"));
                 }
                 (HostRoutes::default(), 500)
             }
