@@ -45,6 +45,10 @@ async fn moves_unchanged(host: &RealHost, reload: &str) {
 
 /// Starts firewalld, which admits two callers to `db`.
 async fn firewalld(host: &RealHost) -> [Process; 2] {
+    // If this machine has polkit, the bus would start it, and it knows no action of a firewalld that is only unpacked.
+    let services = "/usr/share/dbus-1/system-services";
+    host.shell(&format!("[ ! -d {services} ] || mount -t tmpfs services {services}")).await.unwrap();
+
     host.shell("install -d /run/dbus").await.unwrap();
     let bus =
         daemon(host, Host::OWN, "dbus", "dbus-daemon --system --nofork", "test -S /run/dbus/system_bus_socket").await;
