@@ -102,13 +102,15 @@ async fn check_ingresses(allowed: &str) {
     let of_allowed = curl("shop", "own", &format!("{STATUS} -H 'host: shop.test' {gateway}/v2/"));
     until_answers(&of_allowed, "200").await;
 
-    assert!(sh(&format!("{annotate}/affinity=cookie 2>&1")).await.contains("affinity is ignored"));
+    sh(&format!("{annotate}/affinity=cookie")).await;
+    until_prints(&curl("shop", "own", &format!("-i -H 'host: shop.test' {gateway}/v2/")), "INGRESSCOOKIE=").await;
+    assert!(sh(&format!("{annotate}/custom-http-errors=404 2>&1")).await.contains("custom-http-errors is ignored"));
     until_answers(&of_allowed, "200").await;
     assert!(sh(&format!("{annotate}/auth-type=basic 2>&1")).await.contains("Warning: its requests get status 500"));
     until_answers(&of_allowed, "500").await;
     until_answers(&call("https://shop.test/"), "v1").await;
     until_prints("kubectl -n shop events --for ingress/rewritten", "auth-type is not supported").await;
-    until_prints("weft k8s check || true", "shop/foreign: the annotation").await;
+    until_prints("weft k8s check || true", "shop/foreign: requests get status 500: the annotation").await;
 
     sh("kubectl annotate namespace shop weft.internal/default-policy=deny").await;
     until_answers(&call(&format!("{STATUS} https://shop.test/")), "403").await;
