@@ -161,7 +161,9 @@ async fn observe(world: &World, policy: &Policy, confirmed: &mut Confirmed) -> V
         assert!(!is_wrong, "{probe:?} has {seen:?}, but {diagnosis}");
         if probe.request.is_none() && probe.to != VIRTUAL && !policy.reroutes(probe.to) {
             let path = format!("/v1/connect/intentions/check?source={}&destination={}", probe.from, probe.to);
-            assert_eq!(world.agent.get(&path).await["Allowed"], seen.allowed, "{probe:?}");
+            // The answer is about this service alone. A proxy whose handshake it refuses may reach a failover target.
+            let has_answered = services.contains(probe.to);
+            assert_eq!(world.agent.get(&path).await["Allowed"], has_answered, "{probe:?} reaches {services:?}");
         }
         confirmed.calls += 1;
         confirmed.explanations += usize::from(expected.is_some());
