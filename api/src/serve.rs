@@ -10,13 +10,18 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::FutureExt as _;
+use futures::future::{Either, ready};
 pub use handshake::{Handshake, PlainText};
-use http::{Method, Version};
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use weft_host::forwarded::Caller;
 use weft_http::{Builder, Handler, Router, Server, Stream, accept, accept_unix};
 use weft_metrics::limits::Limit;
+
+/// The smallest buffer that hyper accepts for HTTP/1.
+const HEAD_LEAST_BYTES: usize = 8192;
 
 /// The connection and request limits of one HTTP or gRPC listener.
 #[derive(Clone, Debug)]
@@ -78,7 +83,10 @@ pub async fn serve_with<H: Handshake>(
             refuse(&stream, H::REFUSAL);
             continue;
         };
-        connections.spawn_after(shake(handshake.clone(), stream).boxed(), handler(&router, Some((from.ip(), permit))));
+        connections.spawn_after(
+            shake(handshake.clone(), stream).boxed(),
+            handler(&router, &limits, Some((from.ip(), permit))),
+        );
     }
     drop(listener);
     connections.close().await;
@@ -95,7 +103,7 @@ pub async fn serve_unix(
     let mut shutdown = pin!(shutdown);
     loop {
         tokio::select! {
-            stream = accept_unix(&listener) => connections.spawn(Box::new(stream), handler(&router, None)),
+            stream = accept_unix(&listener) => connections.spawn(Box::new(stream), handler(&router, &limits, None)),
             () = &mut shutdown => break,
         }
     }
@@ -104,22 +112,42 @@ pub async fn serve_unix(
 }
 
 /// The handler of one connection, which holds its permit. `client` is `None` on a Unix socket.
-fn handler(router: &Router, client: Option<(IpAddr, ConnectionPermit)>) -> Handler {
+fn handler(router: &Router, limits: &Limits, client: Option<(IpAddr, ConnectionPermit)>) -> Handler {
     let router = router.clone();
+    let head_max_bytes = limits.head_max_bytes.max(HEAD_LEAST_BYTES);
     Handler::new(move |mut request| {
+        // In HTTP/1, hyper accepts a head above its limit if one read has brought the rest of it.
+        if request.version() != Version::HTTP_2 && head_bytes(&request) > head_max_bytes {
+            return Either::Left(ready(Ok(head_too_large())));
+        }
+
         if let Some((address, _permit)) = &client {
             request.extensions_mut().insert(Caller(address.to_canonical()));
         }
         // hyper leaves the body of a response to `HEAD` out only in HTTP/1.
         let drops_body = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
         let answer = router.answer(request.map(Body::new));
-        answer.map(move |response| Ok(if drops_body { response.map(|_| Body::empty()) } else { response }))
+        Either::Right(
+            answer.map(move |response| Ok(if drops_body { response.map(|_| Body::empty()) } else { response })),
+        )
     })
 }
 
+/// The size of a request's target and headers, without the separators.
+fn head_bytes<B>(request: &Request<B>) -> usize {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    let headers: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    target + headers
+}
+
+fn head_too_large() -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
+}
+
 fn builder(limits: &Limits) -> Builder {
-    // The smallest buffer that hyper accepts for HTTP/1.
-    const HEAD_LEAST_BYTES: usize = 8192;
     const STREAMS_MAX: u32 = 200;
     let head_max_bytes = limits.head_max_bytes.max(HEAD_LEAST_BYTES);
     let mut builder = weft_http::builder();

@@ -101,13 +101,17 @@ async fn a_client_that_sends_no_complete_head_is_disconnected() {
 #[tokio::test]
 async fn a_head_that_is_too_large_is_refused() {
     let served = start(Limits::default()).await;
-    let mut stream = TcpStream::connect(served.address).await.unwrap();
-    let request = format!("GET / HTTP/1.1\r\nHost: x\r\nX-Large: {}\r\n\r\n", "x".repeat(100_000));
-    let _ = stream.write_all(request.as_bytes()).await;
-    let mut text = Vec::new();
-    let _ = timeout(Duration::from_secs(30), stream.read_to_end(&mut text)).await.unwrap();
-    let text = String::from_utf8_lossy(&text);
-    assert!(text.is_empty() || text.starts_with("HTTP/1.1 431"), "{text}");
+
+    // Whether hyper notices depends on the sizes of its reads.
+    for size in [64 * 1024, 70_000, 100_000, 300_000] {
+        let mut stream = TcpStream::connect(served.address).await.unwrap();
+        let request = format!("GET / HTTP/1.1\r\nHost: x\r\nX-Large: {}\r\n\r\n", "x".repeat(size));
+        let _ = stream.write_all(request.as_bytes()).await;
+        let mut text = Vec::new();
+        let _ = timeout(Duration::from_secs(30), stream.read_to_end(&mut text)).await.unwrap();
+        let text = String::from_utf8_lossy(&text);
+        assert!(text.is_empty() || text.starts_with("HTTP/1.1 431"), "{size}: {text}");
+    }
 }
 
 /// When a client disconnects, its request is dropped together with its subscription.
