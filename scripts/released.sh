@@ -19,6 +19,8 @@ if [ ! -x "$binary" ]; then
     tree=$(mktemp -d "$WEFT_CACHE/released.XXXXXX")
     trap 'git worktree remove --force "$tree"' EXIT
     git worktree add --quiet --detach "$tree" "$commit" >&2
+    # A release is built with the compiler that its rust-toolchain.toml names.
+    (cd "$tree" && { rustc --version >/dev/null 2>&1 || rustup toolchain install; }) >&2
     # Releases before 0.4.0 do not have this setting in their .cargo/config.toml.
     export AWS_LC_SYS_NO_JITTER_ENTROPY=1
     # With a shared target directory cargo would mix up the crates of the two versions.

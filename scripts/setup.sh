@@ -55,7 +55,7 @@ forget_other_clone() {
     flock 9
     [ "$(cat "$record" 2>/dev/null)" != "$(pwd -P)" ] || return 0
     mkdir -p "$CARGO_TARGET_DIR"
-    find "$CARGO_TARGET_DIR" -maxdepth 5 -type d -path '*/.fingerprint/weft-*' \
+    env -C "$CARGO_TARGET_DIR" find . -maxdepth 5 -type d \( -path '*/build/weft' -o -path '*/build/weft-*' \) \
         -prune -exec rm -r {} +
     pwd -P >"$record"
 }

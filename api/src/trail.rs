@@ -24,7 +24,7 @@ pub(crate) struct Trail(Option<Arc<Shared>>);
 struct Shared {
     host: Arc<Host>,
     /// For a request that ends before its token is resolved. A UUID needs no allocation.
-    token: SmallVec<[u8; 36]>,
+    token: SmallVec<u8, 36>,
     /// Whether the record still needs the owner of the token. That of a login names the new token instead.
     lacks_owner: AtomicBool,
     /// The Raft index of the last write that has taken effect, or 0.
@@ -39,7 +39,7 @@ struct Shared {
 impl Trail {
     pub(crate) fn new(host: Arc<Host>, token: &Secret, record: Record) -> Self {
         Self(Some(Arc::new(Shared {
-            token: SmallVec::from_slice(token.reveal().as_bytes()),
+            token: SmallVec::from(token.reveal().as_bytes()),
             lacks_owner: AtomicBool::new(record.kind != Audit::Login && host.access.enabled()),
             host,
             index: AtomicU64::new(0),

@@ -9,6 +9,7 @@ pub mod certificate;
 mod codec;
 mod decode;
 pub mod envoy;
+mod message;
 pub mod peer;
 pub mod probe;
 pub mod stable;
@@ -48,7 +49,7 @@ pub const POLICY_UNTIL: &str = "weft:until:";
 
 /// Packs a protobuf message into an `Any`, as Envoy's extension points require.
 pub fn any<M: Message + Name>(message: &M) -> Any {
-    Any { type_url: M::type_url(), value: message.encode_to_vec() }
+    message!(Any { type_url: M::type_url(), value: message.encode_to_vec() })
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ impl NetAddr {
             Some(Wire::SocketAddress(socket)) => {
                 let port = match socket.port_specifier {
                     Some(PortSpecifier::PortValue(port)) => u16::try_from(port).ok(),
-                    Some(PortSpecifier::NamedPort(_)) | None => None,
+                    Some(_) | None => None,
                 };
                 let port = port.ok_or_else(|| format!("the address {} has no port number", socket.address))?;
                 Ok(match socket.address.parse::<IpAddr>() {
@@ -37,11 +37,12 @@ impl NetAddr {
                     Err(_) => Self::Name(socket.address.clone(), port),
                 })
             }
-            Some(Wire::Pipe(Pipe { path, mode })) => Ok(Self::Path(path.into(), *mode)),
+            Some(Wire::Pipe(Pipe { path, mode, .. })) => Ok(Self::Path(path.into(), *mode)),
             Some(Wire::EnvoyInternalAddress(internal)) => match &internal.address_name_specifier {
                 Some(AddressNameSpecifier::ServerListenerName(name)) => Ok(Self::Internal(name.clone())),
-                None => Err("an internal address has no name".to_owned()),
+                Some(_) | None => Err("an internal address has no name".to_owned()),
             },
+            Some(_) => Err("this type of address is not supported".to_owned()),
             None => Err("the address is missing".to_owned()),
         }
     }

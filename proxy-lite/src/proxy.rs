@@ -17,6 +17,7 @@ use weft_names::{CALLERS_FEATURE, PLAIN_CALLERS_FEATURE, SOURCE_NETWORKS_FEATURE
 use weft_proto::certificate::OWN_KEY;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::{Value, value};
+use weft_proto::message;
 
 use crate::access_log::{Writers, agent};
 use crate::admin::ProxyView;
@@ -245,7 +246,7 @@ impl Proxy {
         if let Some(index) = self.session.index
             && self.session.attempts > control_plane.addresses.len()
         {
-            let index = Value { kind: Some(value::Kind::StringValue(index.to_string())) };
+            let index = message!(Value { kind: Some(value::Kind::StringValue(index.to_string())) });
             node.metadata.get_or_insert_default().fields.insert(nonce::INDEX_METADATA.to_owned(), index);
         }
 

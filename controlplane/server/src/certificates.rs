@@ -266,7 +266,7 @@ mod tests {
 
     /// Writes a self-signed certificate to `NAME.pem` and its private key to `NAME-key.pem`.
     fn make(dir: &TempDir, name: &str, change: impl FnOnce(&mut CertificateParams)) -> [PathBuf; 2] {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new(vec!["localhost".to_owned(), "10.0.0.1".to_owned()]).unwrap();
         change(&mut params);
         let files = [format!("{name}.pem"), format!("{name}-key.pem")].map(|file| dir.path().join(file));

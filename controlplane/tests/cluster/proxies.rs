@@ -15,6 +15,7 @@ use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{self, Struct};
+use weft_proto::message;
 use weft_testkit::{AdsClient, Cluster, Server, Sidecar, Xds, free_port, grpc_channel, run, until_ok};
 
 /// Repetitions of the test with a suspended server.
@@ -34,10 +35,11 @@ async fn open(address: &str, first: DeltaDiscoveryRequest) -> AdsClient {
 
 /// `index` is that of the proxy's last response.
 async fn open_at(address: &str, first: DeltaDiscoveryRequest, index: Option<u64>) -> AdsClient {
-    let field = |key: &str, text| (key.to_owned(), protobuf::Value { kind: Some(Kind::StringValue(text)) });
+    let field = |key: &str, text| (key.to_owned(), message!(protobuf::Value { kind: Some(Kind::StringValue(text)) }));
     let index = index.map(|index| field("index", index.to_string()));
-    let metadata = Struct { fields: index.into_iter().chain([field("node_name", "n1".to_owned())]).collect() };
-    let node = Node { id: "web-sidecar-proxy".to_owned(), metadata: Some(metadata), ..Node::default() };
+    let metadata =
+        message!(Struct { fields: index.into_iter().chain([field("node_name", "n1".to_owned())]).collect() });
+    let node = message!(Node { id: "web-sidecar-proxy".to_owned(), metadata: Some(metadata) });
     AdsClient::open(grpc_channel(format!("{address}:8502")).await, Xds::Delta, Some(node), None, vec![first]).await
 }
 
@@ -113,7 +115,7 @@ async fn a_server_without_a_quorum_configures_only_a_proxy_that_has_nothing_newe
     let fresh = async { open(&address, listeners()).await.response().await.unwrap() };
     let resume = async |index: Option<u64>, version: Option<&str>| {
         let held = first.resources.iter().map(|one| (one.name.clone(), version.unwrap_or(&one.version).to_owned()));
-        let request = DeltaDiscoveryRequest { initial_resource_versions: held.collect(), ..listeners() };
+        let request = message!(DeltaDiscoveryRequest { initial_resource_versions: held.collect(), ..listeners() });
         open_at(&address, request, index).await
     };
     let refusal =
@@ -170,7 +172,7 @@ async fn ask_for_tokens(address: String, domain: String, time: Duration) -> Vec<
         let mut client = client.clone();
         let domain = domain.clone();
         asked.push(tokio::spawn(async move {
-            let reply = client.should_rate_limit(RateLimitRequest { domain, ..RateLimitRequest::default() }).await;
+            let reply = client.should_rate_limit(message!(RateLimitRequest { domain })).await;
             (reply.unwrap().get_ref().overall_code == i32::from(Code::Ok)).then(Instant::now)
         }));
     }

@@ -97,13 +97,13 @@ async fn a_rolling_restart_causes_no_errors_for_clients_of_several_servers() {
     let writers: Vec<_> = writers.collect();
     let watchers: Vec<_> =
         (0..3).map(|first| tokio::spawn(watch(client(&cluster, first), Arc::clone(&stop)))).collect();
-    for server in 0..3 {
+    for (number, server) in cluster.servers.iter_mut().enumerate() {
         tokio::time::sleep(LOAD).await;
         let began = Instant::now();
-        cluster.servers[server].terminate().await;
-        eprintln!("server {server} took {:?} to stop", began.elapsed());
-        cluster.servers[server].restart();
-        cluster.servers[server].wait_healthy(3).await;
+        server.terminate().await;
+        eprintln!("server {number} took {:?} to stop", began.elapsed());
+        server.restart();
+        server.wait_healthy(3).await;
     }
     tokio::time::sleep(LOAD).await;
     stop.store(true, Ordering::SeqCst);

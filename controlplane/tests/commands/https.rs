@@ -24,13 +24,13 @@ impl HttpsAgent {
     /// Starts an agent with a certificate for `name`, to which `change` is applied before it is signed.
     async fn start_with(name: &str, change: impl Fn(&mut CertificateParams)) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         fs::write(dir.path().join("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
         let issuer = Issuer::new(params, key);
         for (file, name) in [("agent", name), ("client", "client.dc1.consul")] {
-            let key = KeyPair::generate().unwrap();
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             let mut leaf = CertificateParams::new(vec![name.to_owned()]).unwrap();
             if file == "agent" {
                 change(&mut leaf);

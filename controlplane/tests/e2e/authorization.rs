@@ -11,6 +11,7 @@ use weft_proto::envoy::authorization::{CheckRequest, CheckResponse, DeniedHttpRe
 use weft_proto::envoy::core::{HeaderValue, HeaderValueOption};
 use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 use weft_testkit::{
     Backend, Body, BuiltInProxy, Http1, Mesh, Plan, Protocol, Reply, SECOND, Sidecar, callee, free_port, grpc_message,
     until_ok,
@@ -38,26 +39,25 @@ fn decide(head: Parts, body: Bytes) -> Response<Body> {
 }
 
 pub(crate) fn verdict(key: Option<&String>) -> CheckResponse {
-    let header = |key: &str, value: &str| HeaderValueOption {
-        header: Some(HeaderValue { key: key.into(), value: value.into(), ..HeaderValue::default() }),
-        ..HeaderValueOption::default()
+    let header = |key: &str, value: &str| {
+        message!(HeaderValueOption { header: Some(message!(HeaderValue { key: key.into(), value: value.into() })) })
     };
     let (code, response) = match key {
         Some(user) => {
             let headers = vec![header("x-user", user)];
-            (0, HttpResponse::OkResponse(OkHttpResponse { headers, ..OkHttpResponse::default() }))
+            (0, HttpResponse::OkResponse(message!(OkHttpResponse { headers })))
         }
         None => (
             7,
-            HttpResponse::DeniedResponse(DeniedHttpResponse {
-                status: Some(HttpStatus { code: 401 }),
+            HttpResponse::DeniedResponse(message!(DeniedHttpResponse {
+                status: Some(message!(HttpStatus { code: 401 })),
                 headers: vec![header("www-authenticate", "Key")],
                 body: "who are you?".into(),
-            }),
+            })),
         ),
     };
-    let status = Some(Status { code, ..Status::default() });
-    CheckResponse { status, http_response: Some(response), ..CheckResponse::default() }
+    let status = Some(message!(Status { code }));
+    message!(CheckResponse { status, http_response: Some(response) })
 }
 
 async fn write_defaults(mesh: &Mesh, fail_open: bool) {

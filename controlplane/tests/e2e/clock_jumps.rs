@@ -180,10 +180,10 @@ async fn agents_renew_their_own_certificates_and_refuse_expired_tokens() {
             until("the certificate is renewed", 3 * SECOND, async || agent.log().contains("renewed the cert")).await;
         assert!(took < 10 * SECOND, "{} has waited for its periodic check", agent.setup.name);
     }
-    for server in 0..3 {
-        cluster.servers[server].kill();
-        cluster.servers[server].restart();
-        cluster.servers[server].put("/v1/kv/a", "b").await;
+    for server in &mut cluster.servers {
+        server.kill();
+        server.restart();
+        server.put("/v1/kv/a", "b").await;
         client.put("/v1/kv/a", "c").await;
     }
 }

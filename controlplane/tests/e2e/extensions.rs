@@ -10,6 +10,7 @@ use weft_proto::envoy::external_processing::{
     CommonResponse, HeaderMutation, HeadersResponse, ProcessingRequest, ProcessingResponse, processing_request,
     processing_response,
 };
+use weft_proto::message;
 use weft_testkit::{
     Backend, Body, BuiltInProxy, Http1, Mesh, Plan, Protocol, SECOND, Sidecar, callee, free_port, grpc_message,
     until_ok,
@@ -55,14 +56,15 @@ fn process(head: Parts, body: Bytes) -> Response<Body> {
     assert_eq!(head.uri.path(), "/envoy.service.ext_proc.v3.ExternalProcessor/Process");
     let request = ProcessingRequest::decode(&body[5..]).unwrap().request;
     assert!(matches!(request, Some(processing_request::Request::RequestHeaders(_))), "{request:?}");
-    let user = HeaderValue { key: "x-user".into(), raw_value: b"processor".to_vec(), ..HeaderValue::default() };
-    let set = HeaderValueOption { header: Some(user), ..HeaderValueOption::default() };
-    let mutation = HeaderMutation { set_headers: vec![set], ..HeaderMutation::default() };
-    let response = CommonResponse { header_mutation: Some(mutation), ..CommonResponse::default() };
-    let answer = ProcessingResponse {
-        response: Some(processing_response::Response::RequestHeaders(HeadersResponse { response: Some(response) })),
-        ..ProcessingResponse::default()
-    };
+    let user = message!(HeaderValue { key: "x-user".into(), raw_value: b"processor".to_vec() });
+    let set = message!(HeaderValueOption { header: Some(user) });
+    let mutation = message!(HeaderMutation { set_headers: vec![set] });
+    let response = message!(CommonResponse { header_mutation: Some(mutation) });
+    let answer = message!(ProcessingResponse {
+        response: Some(processing_response::Response::RequestHeaders(message!(HeadersResponse {
+            response: Some(response),
+        }))),
+    });
     let response = Response::builder().header("content-type", "application/grpc");
     response.body(grpc_message(answer.encode_to_vec())).unwrap()
 }

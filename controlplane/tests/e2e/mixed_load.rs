@@ -168,7 +168,7 @@ impl Mesh {
         if round.is_multiple_of(ROUNDS_PER_ROOT) {
             // An old root is removed after twice this time, and its open connections are closed then.
             let lifetime = format!("{}s", time.as_secs().max(3600));
-            let key = KeyPair::generate().unwrap().serialize_pem();
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
             let config = json!({ "Provider": "consul", "Config": { "PrivateKey": key, "LeafCertTTL": lifetime } });
             self.agent.put("/v1/connect/ca/configuration", &config).await;
         }

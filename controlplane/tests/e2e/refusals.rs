@@ -9,6 +9,7 @@ use weft_proto::envoy::access_log_service::StreamAccessLogsMessage;
 use weft_proto::envoy::access_log_service::access_log_service_client::AccessLogServiceClient;
 use weft_proto::envoy::access_log_service::stream_access_logs_message::Identifier;
 use weft_proto::envoy::core::Node;
+use weft_proto::message;
 use weft_testkit::{
     Agent, Backend, BuiltInProxy, Handshake, Http1, Identity, Mesh, OtherAuthority, Plan, Process, Protocol, SECOND,
     Scratch, Sidecar, Xds, binary, callee, free_port, run, until, until_ok,
@@ -226,10 +227,12 @@ async fn reports_and_taps_need_the_permissions_of_their_service() {
     );
 
     // The token of another service cannot report in the name of this proxy.
-    let node = Node { id: "api-sidecar-proxy".to_owned(), ..Node::default() };
-    let identifier = Some(Identifier { node: Some(node), log_name: "refusals".to_owned() });
-    let mut report =
-        tonic::Request::new(futures::stream::iter([StreamAccessLogsMessage { identifier, log_entries: None }]));
+    let node = message!(Node { id: "api-sidecar-proxy".to_owned() });
+    let identifier = Some(message!(Identifier { node: Some(node), log_name: "refusals".to_owned() }));
+    let mut report = tonic::Request::new(futures::stream::iter([message!(StreamAccessLogsMessage {
+        identifier,
+        log_entries: None,
+    })]));
     report.metadata_mut().insert("x-consul-token", of_shop.parse().unwrap());
     let channel =
         tonic::transport::Endpoint::from_shared(format!("http://127.0.0.1:{grpc}")).unwrap().connect().await.unwrap();

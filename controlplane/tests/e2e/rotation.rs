@@ -16,7 +16,7 @@ async fn active_root(mesh: &Mesh) -> String {
 /// Rotates the CA root by configuring a new private key.
 async fn rotate(mesh: &Mesh) {
     let before = active_root(mesh).await;
-    let key = KeyPair::generate().unwrap().serialize_pem();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let config = json!({ "Provider": "consul", "Config": { "PrivateKey": key, "LeafCertTTL": "1h" } });
     mesh.agent.put("/v1/connect/ca/configuration", &config).await;
     until_ok("there is a new root", Duration::from_secs(5), async || match active_root(mesh).await {

@@ -30,13 +30,13 @@ async fn agent(scratch: &Scratch) -> (Agent, u16) {
 /// Creates a CA with leaf certificates for `localhost`.
 fn authority(scratch: &Scratch, ca: &str, leaves: &[&str]) {
     let write = |name: String, text: String| fs::write(scratch.path().join(name), text).unwrap();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     write(format!("{ca}.pem"), params.self_signed(&key).unwrap().pem());
     let issuer = Issuer::new(params, key);
     for leaf in leaves {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::new(vec!["localhost".to_owned()]).unwrap();
         // The common name must differ from the CA's: with equal subject and issuer, a certificate looks self-signed.
         params.distinguished_name.push(DnType::CommonName, *leaf);

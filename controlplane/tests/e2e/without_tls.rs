@@ -9,6 +9,7 @@ use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 use weft_testkit::{
     AdsClient, Agent, Backend, BuiltInProxy, Failure, Http1, Mesh, Plan, Protocol, SECOND, Scratch, Xds, callee,
     free_port, grpc_channel, http2_at_once, run, until, until_ok,
@@ -209,9 +210,9 @@ async fn a_wait_names_the_built_in_proxy_that_is_too_old_for_networks() {
     let agent = Agent::dev(&scratch).await;
     agent.register(&callee("api", "api", free_port(), free_port())).await;
 
-    let form = Value { kind: Some(Kind::StringValue("own-proxy".to_owned())) };
-    let metadata = Some(Struct { fields: [(LISTENER_FORM.to_owned(), form)].into() });
-    let node = Node { id: "api-sidecar-proxy".to_owned(), metadata, ..Node::default() };
+    let form = message!(Value { kind: Some(Kind::StringValue("own-proxy".to_owned())) });
+    let metadata = Some(message!(Struct { fields: [(LISTENER_FORM.to_owned(), form)].into() }));
+    let node = message!(Node { id: "api-sidecar-proxy".to_owned(), metadata });
     let channel = grpc_channel(format!("127.0.0.1:{}", agent.grpc_port)).await;
     let first = vec![AdsClient::subscription(&Cluster::type_url(), &[])];
     let mut proxy = AdsClient::open(channel, Xds::Delta, Some(node), None, first).await;

@@ -28,7 +28,7 @@ async fn no_call_fails_while_the_primary_rotates_its_root() {
     let sidecars = [(&dc1, "web"), (&dc1, "db"), (&dc2, "web"), (&dc2, "db")];
     let before = futures::future::join_all(sidecars.map(|(datacenter, service)| leaf(datacenter, service))).await;
     let background = upstreams.each_ref().map(|upstream| BackgroundCalls::tcp(upstream.port));
-    let config = json!({"PrivateKey": KeyPair::generate().unwrap().serialize_pem(), "LeafCertTTL": "1h"});
+    let config = json!({"PrivateKey": KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(), "LeafCertTTL": "1h"});
     dc1.put("/v1/connect/ca/configuration", &json!({"Provider": "consul", "Config": config})).await;
     for ((datacenter, service), before) in sidecars.into_iter().zip(before) {
         until_ok("the sidecar has a new certificate", 40 * SECOND, async || {

@@ -46,7 +46,7 @@ impl Monitor {
     async fn run(mut self) {
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        for count in 0_u64.. {
+        for count in 0..u64::MAX {
             ticks.tick().await;
             self.cluster.reap();
             let names = self.cluster.members();

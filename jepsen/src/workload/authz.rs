@@ -161,7 +161,7 @@ impl AuthzWorkload {
         if self.rotated_at.lock().is_some_and(|at| at.elapsed() < ROTATE_EVERY) {
             return Ok(());
         }
-        let key = rcgen::KeyPair::generate()?.serialize_pem();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?.serialize_pem();
         let config = json!({"Provider": "consul", "Config": {"PrivateKey": key}}).to_string();
         let pending = session.invoke("authz.rotate", "root", Value::Null);
         let response = session.ask_within(Method::PUT, "/v1/connect/ca/configuration", config, TIMEOUT).await;

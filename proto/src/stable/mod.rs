@@ -92,32 +92,33 @@ mod tests {
     use crate::envoy::core::Metadata;
     use crate::envoy::rbac::{Policy, Rbac};
     use crate::google::protobuf::{ListValue, Struct, Value, value::Kind};
+    use crate::message;
 
     fn text(text: &str) -> Value {
-        Value { kind: Some(Kind::StringValue(text.to_owned())) }
+        message!(Value { kind: Some(Kind::StringValue(text.to_owned())) })
     }
 
     fn numbered(depth: usize) -> Struct {
         let fields = (0..6).map(|n| {
             let kind = match depth {
                 0 => return (format!("k{n}"), text(&"v".repeat(n))),
-                _ => Kind::ListValue(ListValue {
+                _ => Kind::ListValue(message!(ListValue {
                     values: vec![
                         text("list order stays"),
-                        Value { kind: Some(Kind::StructValue(numbered(depth - 1))) },
+                        message!(Value { kind: Some(Kind::StructValue(numbered(depth - 1))) }),
                     ],
-                }),
+                })),
             };
-            (format!("k{n}"), Value { kind: Some(kind) })
+            (format!("k{n}"), message!(Value { kind: Some(kind) }))
         });
-        Struct { fields: fields.collect() }
+        message!(Struct { fields: fields.collect() })
     }
 
     fn metadata() -> Metadata {
-        Metadata {
+        message!(Metadata {
             filter_metadata: ["b", "a"].map(|k| (k.to_owned(), numbered(1))).into(),
             typed_filter_metadata: ["d", "c"].map(|k| (k.to_owned(), crate::any(&numbered(0)))).into(),
-        }
+        })
     }
 
     #[test]
@@ -131,7 +132,7 @@ mod tests {
     #[test]
     fn nothing_but_order_changes() {
         // Leave out the `Any` values: they hold encoded maps, whose order may differ although the messages are equal.
-        let message = Metadata { typed_filter_metadata: Default::default(), ..metadata() };
+        let message = message!(Metadata { typed_filter_metadata: Default::default(), ..metadata() });
         let stable = encode(&message);
         assert_eq!(stable.len(), message.encoded_len());
         assert_eq!(Metadata::decode(stable.as_slice()).unwrap(), message);
@@ -139,12 +140,16 @@ mod tests {
 
     #[test]
     fn lists_keep_their_order() {
-        let list = |first: &str, second: &str| Struct {
-            fields: [(
-                "list".to_owned(),
-                Value { kind: Some(Kind::ListValue(ListValue { values: vec![text(first), text(second)] })) },
-            )]
-            .into(),
+        let list = |first: &str, second: &str| {
+            message!(Struct {
+                fields: [(
+                    "list".to_owned(),
+                    message!(Value {
+                        kind: Some(Kind::ListValue(message!(ListValue { values: vec![text(first), text(second)] }))),
+                    }),
+                )]
+                .into(),
+            })
         };
         assert_ne!(encode(&list("a", "b")), encode(&list("b", "a")));
     }
@@ -152,7 +157,7 @@ mod tests {
     #[test]
     fn policies_stand_in_one_order() {
         let names = ["layer7-0", "layer7-1", "layer7-2", "layer4-0"];
-        let rules = Rbac { policies: names.map(|name| (name.to_owned(), Policy::default())).into(), ..Rbac::default() };
+        let rules = message!(Rbac { policies: names.map(|name| (name.to_owned(), Policy::default())).into() });
         let bytes = encode(&rules);
         let places = ["layer4-0", "layer7-0", "layer7-1", "layer7-2"].map(|name| {
             let found = bytes.windows(name.len()).position(|part| part == name.as_bytes());

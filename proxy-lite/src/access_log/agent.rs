@@ -29,6 +29,7 @@ use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, Metadata, Node, RequestMethod, SocketAddress, address};
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{self, Timestamp, UInt32Value};
+use weft_proto::message;
 
 use super::Entry;
 use crate::address::NetAddr;
@@ -111,8 +112,9 @@ impl ShadowResult {
     /// The dynamic metadata that Envoy's RBAC filter sets.
     fn metadata(&self) -> Metadata {
         let result = Kind::StringValue(if self.is_allowed { "allowed" } else { "denied" }.to_owned());
-        let fields = [(format!("{}shadow_engine_result", self.prefix), protobuf::Value { kind: Some(result) })].into();
-        Metadata { filter_metadata: [(RBAC.to_owned(), protobuf::Struct { fields })].into(), ..Metadata::default() }
+        let fields =
+            [(format!("{}shadow_engine_result", self.prefix), message!(protobuf::Value { kind: Some(result) }))].into();
+        message!(Metadata { filter_metadata: [(RBAC.to_owned(), message!(protobuf::Struct { fields }))].into() })
     }
 }
 
@@ -170,11 +172,11 @@ pub(crate) async fn plain_caller(remote: SocketAddr, called: SocketAddr) {
         queue(
             |queues| &queues.plain_callers,
             || {
-                of_connection(AccessLogCommon {
+                of_connection(message!(AccessLogCommon {
                     access_log_type: kind.into(),
                     downstream_local_address: Some(socket(&called)),
                     ..common()
-                })
+                }))
             },
         );
         kind = AccessLogType::TcpPeriodic;
@@ -197,11 +199,12 @@ pub(crate) fn outside(called: SocketAddr, name: Option<&str>, event: EgressEvent
         EgressEvent::StillOpen => AccessLogType::TcpPeriodic,
         EgressEvent::Refused => AccessLogType::TcpConnectionEnd,
     };
-    let common = || AccessLogCommon {
-        access_log_type: kind.into(),
-        downstream_local_address: Some(socket(&called)),
-        custom_tags: name.map(|name| (outside::HOST_TAG.to_owned(), name.to_owned())).into_iter().collect(),
-        ..AccessLogCommon::default()
+    let common = || {
+        message!(AccessLogCommon {
+            access_log_type: kind.into(),
+            downstream_local_address: Some(socket(&called)),
+            custom_tags: name.map(|name| (outside::HOST_TAG.to_owned(), name.to_owned())).into_iter().collect(),
+        })
     };
     queue(|queues| &queues.outside, || of_connection(common()));
 }
@@ -219,7 +222,8 @@ pub(crate) fn refused_handshake(remote: SocketAddr, server_name: Option<&str>, w
     };
     let tls_properties = tls(peer, server_name);
     let common = common(&Entry { remote: Some(&NetAddr::Ip(remote)), ..Entry::begun(SystemTime::now()) });
-    let common = AccessLogCommon { downstream_transport_failure_reason: reason.to_owned(), tls_properties, ..common };
+    let common =
+        message!(AccessLogCommon { downstream_transport_failure_reason: reason.to_owned(), tls_properties, ..common });
     queue(|queues| &queues.refused_connections, || of_connection(common));
 }
 
@@ -230,59 +234,57 @@ fn queue<T>(of: fn(&Queues) -> &mpsc::Sender<Box<T>>, entry: impl FnOnce() -> T)
 }
 
 fn of_connection(common: AccessLogCommon) -> TcpAccessLogEntry {
-    TcpAccessLogEntry { common_properties: Some(common), ..TcpAccessLogEntry::default() }
+    message!(TcpAccessLogEntry { common_properties: Some(common) })
 }
 
 fn of_request(entry: &Entry<'_>, request: &RequestLine, rule: Option<&str>) -> HttpAccessLogEntry {
     let request_method = request.method.into();
     let path = request.path.clone();
-    HttpAccessLogEntry {
+    message!(HttpAccessLogEntry {
         common_properties: Some(common(entry)),
-        request: Some(HttpRequestProperties { request_method, path, ..HttpRequestProperties::default() }),
-        response: Some(HttpResponseProperties {
-            response_code: entry.status.map(|status| UInt32Value { value: status.into() }),
+        request: Some(message!(HttpRequestProperties { request_method, path })),
+        response: Some(message!(HttpResponseProperties {
+            response_code: entry.status.map(|status| message!(UInt32Value { value: status.into() })),
             response_code_details: entry.details.unwrap_or_default().to_owned(),
             response_headers: rule.map(|rule| (RULE_HEADER.to_owned(), rule.to_owned())).into_iter().collect(),
-            ..HttpResponseProperties::default()
-        }),
-        ..HttpAccessLogEntry::default()
-    }
+        })),
+    })
 }
 
 fn common(entry: &Entry<'_>) -> AccessLogCommon {
     let started = duration(entry.started.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     let address = |end: &NetAddr| if let NetAddr::Ip(ip) = end { Some(socket(ip)) } else { None };
-    AccessLogCommon {
-        start_time: Some(Timestamp { seconds: started.seconds, nanos: started.nanos }),
+    message!(AccessLogCommon {
+        start_time: Some(message!(Timestamp { seconds: started.seconds, nanos: started.nanos })),
         duration: Some(duration(entry.duration)),
         downstream_remote_address: entry.remote.and_then(address),
         downstream_local_address: entry.local.and_then(address),
         tls_properties: tls(entry.peer.map(|peer| peer.id.as_str()), entry.server_name),
         upstream_cluster: entry.cluster.unwrap_or_default().to_owned(),
-        ..AccessLogCommon::default()
-    }
+    })
 }
 
 fn duration(time: Duration) -> protobuf::Duration {
-    protobuf::Duration { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos().cast_signed() }
+    message!(protobuf::Duration { seconds: time.as_secs().cast_signed(), nanos: time.subsec_nanos().cast_signed() })
 }
 
 fn socket(ip: &SocketAddr) -> Address {
     let port_specifier = Some(PortSpecifier::PortValue(ip.port().into()));
-    let socket = SocketAddress { address: ip.ip().to_string(), port_specifier, ..SocketAddress::default() };
-    Address { address: Some(address::Address::SocketAddress(socket)) }
+    let socket = message!(SocketAddress { address: ip.ip().to_string(), port_specifier });
+    message!(Address { address: Some(address::Address::SocketAddress(socket)) })
 }
 
 /// The server name tells the agent which service of a terminating gateway was called.
 fn tls(peer: Option<&str>, server_name: Option<&str>) -> Option<TlsProperties> {
     let tls_sni_hostname = server_name.unwrap_or_default().to_owned();
-    peer.or(server_name).map(|_| TlsProperties { tls_sni_hostname, ..peer.map(with_peer).unwrap_or_default() })
+    peer.or(server_name)
+        .map(|_| message!(TlsProperties { tls_sni_hostname, ..peer.map(with_peer).unwrap_or_default() }))
 }
 
 fn with_peer(id: &str) -> TlsProperties {
-    let subject_alt_name = vec![SubjectAltName { san: Some(subject_alt_name::San::Uri(id.to_owned())) }];
-    let certificate = CertificateProperties { subject_alt_name, ..CertificateProperties::default() };
-    TlsProperties { peer_certificate_properties: Some(certificate), ..TlsProperties::default() }
+    let subject_alt_name = vec![message!(SubjectAltName { san: Some(subject_alt_name::San::Uri(id.to_owned())) })];
+    let certificate = message!(CertificateProperties { subject_alt_name });
+    message!(TlsProperties { peer_certificate_properties: Some(certificate) })
 }
 
 /// Sends the entries of this process through the current connection to the control plane.
@@ -308,8 +310,8 @@ impl Sender {
             return;
         }
 
-        let http = |log_entry| LogEntries::HttpLogs(HttpAccessLogEntries { log_entry });
-        let tcp = |log_entry| LogEntries::TcpLogs(TcpAccessLogEntries { log_entry });
+        let http = |log_entry| LogEntries::HttpLogs(message!(HttpAccessLogEntries { log_entry }));
+        let tcp = |log_entry| LogEntries::TcpLogs(message!(TcpAccessLogEntries { log_entry }));
         tokio::join!(
             self.send(REFUSALS, request_entries, http),
             self.send(REFUSALS, connection_entries, tcp),
@@ -331,10 +333,10 @@ impl Sender {
                 return;
             };
 
-            let message = StreamAccessLogsMessage {
-                identifier: Some(Identifier { node: Some(self.node.clone()), log_name: log.to_owned() }),
+            let message = message!(StreamAccessLogsMessage {
+                identifier: Some(message!(Identifier { node: Some(self.node.clone()), log_name: log.to_owned() })),
                 log_entries: Some(entries(batch.drain(..).map(|entry| *entry).collect())),
-            };
+            });
             let mut request = Request::new(tokio_stream::once(message));
             if let Some(token) = self.token.clone() {
                 request.metadata_mut().insert("x-consul-token", token);

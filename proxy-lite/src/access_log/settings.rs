@@ -82,7 +82,7 @@ impl AccessLog {
 
 /// The name of an access log over gRPC. The logs of the agent are known by their names, which also stand for their filters.
 fn log_name(wire: &Wire) -> Option<String> {
-    let access_log::ConfigType::TypedConfig(config) = wire.config_type.as_ref()?;
+    let access_log::ConfigType::TypedConfig(config) = wire.config_type.as_ref()? else { return None };
     let http = unpack::<HttpGrpcAccessLogConfig>(config).map(|log| log.common_config);
     let common = http.or_else(|_| unpack::<TcpGrpcAccessLogConfig>(config).map(|log| log.common_config));
     Some(common.ok()??.log_name)
@@ -100,12 +100,18 @@ fn filter(wire: &AccessLogFilter) -> Result<Flags, Fault> {
 fn target(config: &Any) -> Result<(Sink, Format), Fault> {
     if config.type_url == StdoutAccessLog::type_url() {
         let format = unpack::<StdoutAccessLog>(config)?.access_log_format;
-        let format = format.map(|StdoutFormat::LogFormat(format)| format).unwrap_or_default();
+        let format = match format {
+            Some(StdoutFormat::LogFormat(format)) => format,
+            Some(_) | None => SubstitutionFormatString::default(),
+        };
         return Ok((Sink::Stdout, read_format(&format)?));
     }
     if config.type_url == StderrAccessLog::type_url() {
         let format = unpack::<StderrAccessLog>(config)?.access_log_format;
-        let format = format.map(|StderrFormat::LogFormat(format)| format).unwrap_or_default();
+        let format = match format {
+            Some(StderrFormat::LogFormat(format)) => format,
+            Some(_) | None => SubstitutionFormatString::default(),
+        };
         return Ok((Sink::Stderr, read_format(&format)?));
     }
 
@@ -143,12 +149,12 @@ fn object(wire: &Struct) -> Map<String, Value> {
 
 fn json(wire: &protobuf::Value) -> Value {
     match &wire.kind {
-        None | Some(Kind::NullValue(_)) => Value::Null,
         Some(Kind::BoolValue(value)) => Value::Bool(*value),
         Some(Kind::NumberValue(number)) => number_of(*number),
         Some(Kind::StringValue(text)) => Value::String(text.clone()),
         Some(Kind::ListValue(list)) => list.values.iter().map(json).collect(),
         Some(Kind::StructValue(fields)) => Value::Object(object(fields)),
+        Some(_) | None => Value::Null,
     }
 }
 
@@ -173,25 +179,26 @@ impl fmt::Display for Sink {
 mod tests {
     use weft_proto::any;
     use weft_proto::envoy::accesslog::ResponseFlagFilter;
+    use weft_proto::message;
 
     use super::*;
 
     fn wire(config: Any, filter: Option<FilterSpecifier>) -> Wire {
-        Wire {
+        message!(Wire {
             name: "log".to_owned(),
-            filter: filter.map(|filter| AccessLogFilter { filter_specifier: Some(filter) }),
+            filter: filter.map(|filter| message!(AccessLogFilter { filter_specifier: Some(filter) })),
             config_type: Some(access_log::ConfigType::TypedConfig(config)),
-        }
+        })
     }
 
     #[test]
     fn unsupported_logs_are_left_out_with_a_notice() {
-        let file = any(&FileAccessLog { path: "/var/log/access.log".to_owned(), access_log_format: None });
+        let file = any(&message!(FileAccessLog { path: "/var/log/access.log".to_owned(), access_log_format: None }));
         let text = Specifier::InlineString("%PROTOCOL% %NONE%\n".to_owned());
-        let text = WireFormat::TextFormatSource(DataSource { specifier: Some(text), ..DataSource::default() });
-        let text = SubstitutionFormatString { format: Some(text), ..SubstitutionFormatString::default() };
-        let stdout = any(&StdoutAccessLog { access_log_format: Some(StdoutFormat::LogFormat(text)) });
-        let flags = FilterSpecifier::ResponseFlagFilter(ResponseFlagFilter { flags: vec!["NR".to_owned()] });
+        let text = WireFormat::TextFormatSource(message!(DataSource { specifier: Some(text) }));
+        let text = message!(SubstitutionFormatString { format: Some(text) });
+        let stdout = any(&message!(StdoutAccessLog { access_log_format: Some(StdoutFormat::LogFormat(text)) }));
+        let flags = FilterSpecifier::ResponseFlagFilter(message!(ResponseFlagFilter { flags: vec!["NR".to_owned()] }));
         let logs = AccessLogs::read(&[
             wire(file.clone(), None),
             wire(stdout, Some(flags)),

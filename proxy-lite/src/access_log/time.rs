@@ -31,7 +31,7 @@ impl TimeFormat {
         let time = Timestamp::try_from(time).ok()?;
         match &self.format {
             None => Some(format!("{time:.3}")),
-            Some(format) => strtime::format(format, &time.to_zoned(self.zone.clone())).ok(),
+            Some(format) => strtime::format(format, &time.to_zoned_datetime(self.zone.clone())).ok(),
         }
     }
 }

@@ -11,6 +11,7 @@ use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, SocketAddress};
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, Endpoint, LbEndpoint, LocalityLbEndpoints};
+use weft_proto::message;
 use weft_proto::{Message as _, envoy};
 
 use super::*;
@@ -21,23 +22,19 @@ use crate::tls::Leaf;
 
 /// The admin interface of a proxy with one cluster, and a listener that cannot serve.
 fn admin() -> Admin {
-    let endpoint = SocketAddress {
+    let endpoint = message!(SocketAddress {
         address: "10.0.0.9".to_owned(),
         port_specifier: Some(PortSpecifier::PortValue(9090)),
-        ..SocketAddress::default()
-    };
-    let endpoint = Endpoint {
-        address: Some(Address { address: Some(AddressKind::SocketAddress(endpoint)) }),
-        ..Endpoint::default()
-    };
-    let endpoint = LbEndpoint { host_identifier: Some(HostIdentifier::Endpoint(endpoint)), ..LbEndpoint::default() };
-    let locality = LocalityLbEndpoints { lb_endpoints: vec![endpoint], ..LocalityLbEndpoints::default() };
-    let cluster = envoy::cluster::Cluster {
+    });
+    let endpoint =
+        message!(Endpoint { address: Some(message!(Address { address: Some(AddressKind::SocketAddress(endpoint)) })) });
+    let endpoint = message!(LbEndpoint { host_identifier: Some(HostIdentifier::Endpoint(endpoint)) });
+    let locality = message!(LocalityLbEndpoints { lb_endpoints: vec![endpoint] });
+    let cluster = message!(envoy::cluster::Cluster {
         name: "local_app".to_owned(),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Static.into())),
-        load_assignment: Some(ClusterLoadAssignment { endpoints: vec![locality], ..ClusterLoadAssignment::default() }),
-        ..envoy::cluster::Cluster::default()
-    };
+        load_assignment: Some(message!(ClusterLoadAssignment { endpoints: vec![locality] })),
+    });
     let mut resources = Resources::default();
     resources.insert("local_app".to_owned(), Resource::read(Kind::Cluster, &cluster.encode_to_vec()).unwrap());
     let key = PrivateKeyDer::Pkcs8(b"a private key".to_vec().into());
@@ -46,7 +43,7 @@ fn admin() -> Admin {
     let faults = BTreeMap::from([("public_listener".to_owned(), "the address is in use".to_owned())]);
     let (_, view) = watch::channel(ProxyView::of(&Arc::<Config>::default(), &resources, &faults));
     Admin {
-        node: Node { id: "api-sidecar-proxy".to_owned(), cluster: "api".to_owned(), ..Node::default() },
+        node: message!(Node { id: "api-sidecar-proxy".to_owned(), cluster: "api".to_owned() }),
         threads: 2,
         started: Instant::now(),
         view,

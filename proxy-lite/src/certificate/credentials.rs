@@ -84,7 +84,7 @@ mod tests {
     #[test]
     fn credentials_survive_a_round_trip_through_pem() {
         let key = NewKey::generate().unwrap();
-        let authority_key = KeyPair::generate().unwrap();
+        let authority_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
         let authority = Issuer::new(CertificateParams::new([]).unwrap(), authority_key);
         let request = CertificateSigningRequestParams::from_pem(&key.signing_request).unwrap();
         assert!(request.params.subject_alt_names.is_empty(), "the request has no subject");

@@ -102,7 +102,7 @@ impl Endpoint {
             is_healthy: match HealthStatus::try_from(wire.health_status) {
                 Ok(HealthStatus::Unknown | HealthStatus::Healthy) => true,
                 Ok(HealthStatus::Unhealthy | HealthStatus::Draining | HealthStatus::Timeout) => false,
-                Ok(HealthStatus::Degraded) | Err(_) => {
+                Ok(_) | Err(_) => {
                     return Err(format!("health_status {} is not supported", wire.health_status));
                 }
             },

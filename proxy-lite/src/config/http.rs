@@ -191,7 +191,7 @@ fn path_rules(wire: &HttpConnectionManager) -> Result<PathRules, Fault> {
         Ok(PathWithEscapedSlashesAction::UnescapeAndForward) => EscapedSlashes::Forward,
         Ok(PathWithEscapedSlashesAction::KeepUnchanged)
         | Ok(PathWithEscapedSlashesAction::ImplementationSpecificDefault) => EscapedSlashes::Keep,
-        Err(_) => return Err("unknown path_with_escaped_slashes_action".to_owned()),
+        Ok(_) | Err(_) => return Err("unknown path_with_escaped_slashes_action".to_owned()),
     };
     let normalizes = wire.normalize_path.is_some_and(|flag| flag.value);
     Ok(PathRules { normalizes, merges_slashes: wire.merge_slashes, escaped_slashes })
@@ -202,7 +202,7 @@ fn underscores(action: i32) -> Result<Underscores, Fault> {
         Ok(HeadersWithUnderscoresAction::Allow) => Ok(Underscores::Allow),
         Ok(HeadersWithUnderscoresAction::RejectRequest) => Ok(Underscores::Reject),
         Ok(HeadersWithUnderscoresAction::DropHeader) => Ok(Underscores::Drop),
-        Err(_) => Err("unknown headers_with_underscores_action".to_owned()),
+        Ok(_) | Err(_) => Err("unknown headers_with_underscores_action".to_owned()),
     }
 }
 

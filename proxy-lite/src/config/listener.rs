@@ -17,6 +17,7 @@ use weft_proto::envoy::listener::{
 };
 use weft_proto::google::protobuf::Struct;
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 
 use super::telemetry::Telemetry;
 use super::{HttpSettings, TcpProxy, http};
@@ -238,6 +239,7 @@ impl Listener {
 
         let address = match wire.listener_specifier {
             Some(ListenerSpecifier::InternalListener(_)) => NetAddr::Internal(wire.name.clone()),
+            Some(_) => return Err("this type of listener is not supported".to_owned()),
             None => NetAddr::read(wire.address.as_ref())?,
         };
         let has_trusted_hops = matches!(&service, FilterChain::Http { rules, .. } if rules.trusted_hops > Some(0));
@@ -327,7 +329,7 @@ fn further_address(wire: &Wire) -> Result<Option<SocketAddr>, Fault> {
 
 /// Whether a filter chain takes exactly the connections with this transport protocol.
 fn is_for(chain: &WireChain, transport: &str) -> bool {
-    let only = FilterChainMatch { transport_protocol: transport.to_owned(), ..FilterChainMatch::default() };
+    let only = message!(FilterChainMatch { transport_protocol: transport.to_owned() });
     chain.filter_chain_match.as_ref() == Some(&only)
 }
 
@@ -405,6 +407,6 @@ fn read_filters(filters: &[&Filter]) -> Result<FilterChain, Fault> {
 fn config(filter: &Filter) -> Result<&Any, Fault> {
     match &filter.config_type {
         Some(filter::ConfigType::TypedConfig(config)) => Ok(config),
-        Some(filter::ConfigType::ConfigDiscovery(_)) | None => Err(format!("{} has no typed_config", filter.name)),
+        Some(_) | None => Err(format!("{} has no typed_config", filter.name)),
     }
 }

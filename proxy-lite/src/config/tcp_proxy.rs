@@ -54,6 +54,7 @@ impl TcpProxy {
                 let used = weighted.clusters.iter().filter(|cluster| cluster.weight > 0);
                 used.map(|cluster| (cluster.name.clone(), cluster.weight)).collect()
             }
+            Some(_) => return Err("this cluster_specifier is not supported".to_owned()),
             None => Vec::new(),
         };
         if clusters.is_empty() {

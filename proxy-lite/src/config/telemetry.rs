@@ -23,7 +23,7 @@ impl Telemetry {
         let last = chain.and_then(|chain| chain.filters.last());
         let config = last.and_then(|filter| match &filter.config_type {
             Some(filter::ConfigType::TypedConfig(config)) => Some(config),
-            Some(filter::ConfigType::ConfigDiscovery(_)) | None => None,
+            Some(_) | None => None,
         });
 
         let http = config.and_then(|config| unpack::<HttpConnectionManager>(config).ok());

@@ -36,7 +36,7 @@ pub(crate) enum TraceProtocol {
 impl Tracer {
     /// Reads the tracers that the control plane makes of the setting `tracing`.
     pub(super) fn read(wire: &Tracing) -> Option<Self> {
-        let ConfigType::TypedConfig(config) = wire.provider.as_ref()?.config_type.as_ref()?;
+        let ConfigType::TypedConfig(config) = wire.provider.as_ref()?.config_type.as_ref()? else { return None };
         let tracer = match unpack::<ZipkinConfig>(config) {
             Ok(zipkin) => Self {
                 protocol: TraceProtocol::Zipkin,

@@ -91,7 +91,7 @@ impl AuthorizationService {
                 Self::of_grpc(service)?
             }
             Some(Services::HttpService(service)) => Self::of_http(service)?,
-            None => return Err("the filter has no authorization service".to_owned()),
+            Some(_) | None => return Err("the filter has no authorization service".to_owned()),
         };
 
         Ok(Self {

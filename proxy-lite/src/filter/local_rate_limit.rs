@@ -350,7 +350,7 @@ impl Bucket {
             let next = empty_at.max(now.saturating_sub(self.rate.full)) + self.rate.every;
             (next <= now).then_some(next)
         };
-        self.empty_at.fetch_update(Ordering::Relaxed, Ordering::Relaxed, taken).is_ok()
+        self.empty_at.try_update(Ordering::Relaxed, Ordering::Relaxed, taken).is_ok()
     }
 
     fn is_full(&self, now: u64) -> bool {
@@ -362,11 +362,12 @@ impl Bucket {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use weft_proto::message;
 
     fn rate(per_second: u32, burst: u32) -> Rate {
-        let fill_interval = Some(weft_proto::google::protobuf::Duration { seconds: 1, nanos: 0 });
-        let tokens_per_fill = Some(weft_proto::google::protobuf::UInt32Value { value: per_second });
-        Bucket::read(Some(&TokenBucket { max_tokens: burst, tokens_per_fill, fill_interval })).unwrap().rate
+        let fill_interval = Some(message!(weft_proto::google::protobuf::Duration { seconds: 1, nanos: 0 }));
+        let tokens_per_fill = Some(message!(weft_proto::google::protobuf::UInt32Value { value: per_second }));
+        Bucket::read(Some(&message!(TokenBucket { max_tokens: burst, tokens_per_fill, fill_interval }))).unwrap().rate
     }
 
     #[test]

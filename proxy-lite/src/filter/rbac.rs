@@ -113,7 +113,7 @@ impl Rules {
         let allows = match Action::try_from(wire.action) {
             Ok(Action::Allow) => true,
             Ok(Action::Deny) => false,
-            Ok(Action::Log) | Err(_) => return Err("the RBAC action LOG is not supported".to_owned()),
+            Ok(_) | Err(_) => return Err("the RBAC action LOG is not supported".to_owned()),
         };
         let mut policies = wire.policies.iter().map(Policy::read).collect::<Result<Vec<_>, _>>()?;
         policies.sort_by(|left, right| left.name.cmp(&right.name));
@@ -277,11 +277,11 @@ fn condition(wire: &rbac::Permission) -> Result<Condition, Fault> {
         Some(Rule::Header(matcher)) => header(matcher)?,
         Some(Rule::UrlPath(path)) => match &path.rule {
             Some(path_matcher::Rule::Path(text)) => Condition::Path(TextMatcher::read(text)?),
-            None => return Err("an RBAC permission with url_path has no path".to_owned()),
+            Some(_) | None => return Err("an RBAC permission with url_path has no path".to_owned()),
         },
-        Some(Rule::SourcedMetadata(SourcedMetadata { metadata_matcher: Some(matcher), metadata_source: 0 })) => {
-            claim(matcher)?
-        }
+        Some(Rule::SourcedMetadata(SourcedMetadata {
+            metadata_matcher: Some(matcher), metadata_source: 0, ..
+        })) => claim(matcher)?,
         _ => return Err("a type of RBAC permission is not supported".to_owned()),
     })
 }
@@ -290,10 +290,13 @@ fn claim(matcher: &MetadataMatcher) -> Result<Condition, Fault> {
     if matcher.filter != "envoy.filters.http.jwt_authn" || matcher.invert {
         return Err("RBAC permissions can only refer to the metadata of jwt_authn".to_owned());
     }
-    let names =
-        matcher.path.iter().filter_map(|segment| segment.segment.as_ref().map(|Segment::Key(name)| name.clone()));
+    let names = matcher.path.iter().filter_map(|segment| match &segment.segment {
+        Some(Segment::Key(name)) => Some(Ok(name.clone())),
+        Some(_) => Some(Err("an RBAC permission with metadata needs a path of keys")),
+        None => None,
+    });
     let value = matcher.value.as_ref().ok_or("an RBAC permission with metadata has no value")?;
-    Ok(Condition::Claim(names.collect(), ClaimTest::read(value)?))
+    Ok(Condition::Claim(names.collect::<Result<_, _>>()?, ClaimTest::read(value)?))
 }
 
 impl ClaimTest {
@@ -306,7 +309,7 @@ impl ClaimTest {
             }
             Some(MatchPattern::ListMatch(list)) => match &list.match_pattern {
                 Some(list_matcher::MatchPattern::OneOf(test)) => Self::OneOf(Box::new(Self::read(test)?)),
-                None => return Err("a list_match has no pattern".to_owned()),
+                Some(_) | None => return Err("a list_match has no pattern".to_owned()),
             },
             _ => return Err("a type of value matcher is not supported".to_owned()),
         })
@@ -387,6 +390,7 @@ impl Condition {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::borrow::Cow;
+    use weft_proto::message;
 
     use weft_proto::envoy::matcher::string_matcher::MatchPattern;
     use weft_proto::envoy::matcher::{PathMatcher, StringMatcher};
@@ -406,27 +410,24 @@ mod tests {
     }
 
     fn rules(action: Action, policies: &[(&str, permission::Rule)]) -> Rules {
-        let exact = |text: &str| StringMatcher {
-            match_pattern: Some(MatchPattern::Exact(text.to_owned())),
-            ..StringMatcher::default()
-        };
+        let exact = |text: &str| message!(StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())) });
         let policies = policies.iter().map(|(id, rule)| {
-            let name = principal::Authenticated { principal_name: Some(exact(id)) };
-            let policy = rbac::Policy {
-                principals: vec![rbac::Principal { identifier: Some(principal::Identifier::Authenticated(name)) }],
-                permissions: vec![rbac::Permission { rule: Some(rule.clone()) }],
-                ..rbac::Policy::default()
-            };
+            let name = message!(principal::Authenticated { principal_name: Some(exact(id)) });
+            let policy = message!(rbac::Policy {
+                principals: vec![message!(rbac::Principal {
+                    identifier: Some(principal::Identifier::Authenticated(name)),
+                })],
+                permissions: vec![message!(rbac::Permission { rule: Some(rule.clone()) })],
+            });
             (format!("{id} {rule:?}"), policy)
         });
-        let wire = Rbac { action: action.into(), policies: policies.collect(), ..Rbac::default() };
+        let wire = message!(Rbac { action: action.into(), policies: policies.collect() });
         Rules::read(&wire).unwrap()
     }
 
     fn path(text: &str) -> permission::Rule {
-        let text =
-            StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())), ..StringMatcher::default() };
-        permission::Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(text)) })
+        let text = message!(StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())) });
+        permission::Rule::UrlPath(message!(PathMatcher { rule: Some(path_matcher::Rule::Path(text)) }))
     }
 
     #[test]
@@ -452,9 +453,9 @@ mod tests {
 
     #[test]
     fn rules_with_an_unsupported_permission_are_rejected() {
-        let port = rbac::Permission { rule: Some(permission::Rule::DestinationPort(1)) };
-        let policy = rbac::Policy { permissions: vec![port], ..rbac::Policy::default() };
-        let wire = Rbac { policies: [("a".to_owned(), policy)].into(), ..Rbac::default() };
+        let port = message!(rbac::Permission { rule: Some(permission::Rule::DestinationPort(1)) });
+        let policy = message!(rbac::Policy { permissions: vec![port] });
+        let wire = message!(Rbac { policies: [("a".to_owned(), policy)].into() });
         assert!(Rules::read(&wire).is_err());
     }
 }

@@ -23,7 +23,8 @@ fn the_name_that_rustls_sends_is_read_from_records_of_any_size() {
     let mut rng = weft_testkit::seeded();
     for _ in 0..50 {
         let version = rustls::ALL_VERSIONS[rng.random_range(0..2)];
-        let config = ClientConfig::builder_with_protocol_versions(&[version]);
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[version]).unwrap();
         let mut config = config.with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         (config.max_fragment_size, config.enable_sni) = (Some(rng.random_range(32..2000)), rng.random_bool(0.8));
         let name = format!("_{:X}.{}Test", rng.random::<u64>(), "a-b.".repeat(rng.random_range(0..50)));

@@ -7,6 +7,7 @@ use weft_proto::Message as _;
 use weft_proto::envoy::route::route_action::ClusterSpecifier;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost, route};
+use weft_proto::message;
 
 use super::assemble::{ActiveListener, Http, Service};
 use crate::access_log::Logs;
@@ -17,11 +18,11 @@ use crate::upstream::Target;
 static ROUTES: LazyLock<Arc<Routes>> = LazyLock::new(|| {
     let cluster_specifier = Some(ClusterSpecifier::Cluster("detected".to_owned()));
     let unlimited = Some(Default::default());
-    let action = RouteAction { cluster_specifier, timeout: unlimited, idle_timeout: unlimited, ..Default::default() };
-    let any_path = RouteMatch { path_specifier: Some(PathSpecifier::Prefix(String::new())), ..Default::default() };
-    let only = Route { r#match: Some(any_path), action: Some(route::Action::Route(action)), ..Default::default() };
-    let host = VirtualHost { domains: vec!["*".to_owned()], routes: vec![only], ..Default::default() };
-    let table = RouteConfiguration { virtual_hosts: vec![host], ..Default::default() };
+    let action = message!(RouteAction { cluster_specifier, timeout: unlimited, idle_timeout: unlimited });
+    let any_path = message!(RouteMatch { path_specifier: Some(PathSpecifier::Prefix(String::new())) });
+    let only = message!(Route { r#match: Some(any_path), action: Some(route::Action::Route(action)) });
+    let host = message!(VirtualHost { domains: vec!["*".to_owned()], routes: vec![only] });
+    let table = message!(RouteConfiguration { virtual_hosts: vec![host] });
     Arc::new(Routes::read(&table.encode_to_vec(), None).unwrap_or_default())
 });
 

@@ -25,6 +25,7 @@ use weft_proto::envoy::route::{
     Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost, route, route_action, route_match,
 };
 use weft_proto::google::protobuf::UInt32Value;
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::assemble::Config;
@@ -52,54 +53,47 @@ impl TestConfig {
 
     /// Adds a listener with a TCP proxy for these clusters, each with its weight.
     pub(crate) fn listen_tcp(&mut self, clusters: &[(&str, u32)]) {
-        let leg = |(name, weight): &(&str, u32)| weighted_cluster::ClusterWeight {
-            name: (*name).to_owned(),
-            weight: *weight,
-            metadata_match: None,
+        let leg = |(name, weight): &(&str, u32)| {
+            message!(weighted_cluster::ClusterWeight {
+                name: (*name).to_owned(),
+                weight: *weight,
+                metadata_match: None,
+            })
         };
-        let clusters = WeightedCluster { clusters: clusters.iter().map(leg).collect() };
-        let proxy = WireTcpProxy {
-            cluster_specifier: Some(ClusterSpecifier::WeightedClusters(clusters)),
-            ..WireTcpProxy::default()
-        };
+        let clusters = message!(WeightedCluster { clusters: clusters.iter().map(leg).collect() });
+        let proxy = message!(WireTcpProxy { cluster_specifier: Some(ClusterSpecifier::WeightedClusters(clusters)) });
         self.listener(any(&proxy));
     }
 
     /// Adds a listener for HTTP, with the routes that [`Self::route`] sets.
     pub(crate) fn listen_http(&mut self) {
-        let rds = Rds { route_config_name: "routes".to_owned(), ..Rds::default() };
+        let rds = message!(Rds { route_config_name: "routes".to_owned() });
         let route_specifier = Some(RouteSpecifier::Rds(rds));
-        self.listener(any(&HttpConnectionManager { route_specifier, ..HttpConnectionManager::default() }));
+        self.listener(any(&message!(HttpConnectionManager { route_specifier })));
     }
 
     fn listener(&mut self, filter: Any) {
         let config_type = Some(filter::ConfigType::TypedConfig(filter));
-        let chain = WireFilterChain {
-            filters: vec![Filter { config_type, ..Filter::default() }],
-            ..WireFilterChain::default()
-        };
+        let chain = message!(WireFilterChain { filters: vec![message!(Filter { config_type })] });
         let port_specifier = Some(socket_address::PortSpecifier::PortValue(0));
-        let socket = SocketAddress { address: "127.0.0.1".to_owned(), port_specifier, ..SocketAddress::default() };
-        let address = Some(Address { address: Some(address::Address::SocketAddress(socket)) });
-        let listener =
-            WireListener { name: "web".to_owned(), address, filter_chains: vec![chain], ..WireListener::default() };
+        let socket = message!(SocketAddress { address: "127.0.0.1".to_owned(), port_specifier });
+        let address = Some(message!(Address { address: Some(address::Address::SocketAddress(socket)) }));
+        let listener = message!(WireListener { name: "web".to_owned(), address, filter_chains: vec![chain] });
         self.insert(Kind::Listener, "web", &any(&listener));
     }
 
     /// Sends all HTTP requests to this cluster.
     pub(crate) fn route(&mut self, cluster: &str) {
         let prefix = Some(route_match::PathSpecifier::Prefix("/".to_owned()));
-        let action = RouteAction {
+        let action = message!(RouteAction {
             cluster_specifier: Some(route_action::ClusterSpecifier::Cluster(cluster.to_owned())),
-            ..RouteAction::default()
-        };
-        let route = Route {
-            r#match: Some(RouteMatch { path_specifier: prefix, ..RouteMatch::default() }),
+        });
+        let route = message!(Route {
+            r#match: Some(message!(RouteMatch { path_specifier: prefix })),
             action: Some(route::Action::Route(action)),
-            ..Route::default()
-        };
-        let host = VirtualHost { domains: vec!["*".to_owned()], routes: vec![route], ..VirtualHost::default() };
-        let routes = RouteConfiguration { virtual_hosts: vec![host], ..RouteConfiguration::default() };
+        });
+        let host = message!(VirtualHost { domains: vec!["*".to_owned()], routes: vec![route] });
+        let routes = message!(RouteConfiguration { virtual_hosts: vec![host] });
         self.insert(Kind::Routes, "routes", &any(&routes));
     }
 
@@ -110,38 +104,34 @@ impl TestConfig {
             Protocol::Http1 => Some(ProtocolConfig::HttpProtocolOptions(Http1ProtocolOptions::default())),
             Protocol::Http2 => Some(ProtocolConfig::Http2ProtocolOptions(Http2ProtocolOptions::default())),
         };
-        let explicit = UpstreamProtocolOptions::ExplicitHttpConfig(ExplicitHttpConfig { protocol_config });
-        let options =
-            HttpProtocolOptions { upstream_protocol_options: Some(explicit), ..HttpProtocolOptions::default() };
+        let explicit = UpstreamProtocolOptions::ExplicitHttpConfig(message!(ExplicitHttpConfig { protocol_config }));
+        let options = message!(HttpProtocolOptions { upstream_protocol_options: Some(explicit) });
         let options = ("envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(), any(&options));
 
-        let cluster = WireCluster {
+        let cluster = message!(WireCluster {
             name: name.to_owned(),
             cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
             lb_policy: policy.into(),
-            common_lb_config: Some(CommonLbConfig {
-                healthy_panic_threshold: Some(Percent { value: 0.0 }),
-                ..CommonLbConfig::default()
-            }),
-            outlier_detection: Some(OutlierDetection {
-                max_ejection_percent: Some(UInt32Value { value: 100 }),
-                ..OutlierDetection::default()
-            }),
+            common_lb_config: Some(message!(CommonLbConfig {
+                healthy_panic_threshold: Some(message!(Percent { value: 0.0 })),
+            })),
+            outlier_detection: Some(message!(OutlierDetection {
+                max_ejection_percent: Some(message!(UInt32Value { value: 100 })),
+            })),
             typed_extension_protocol_options: if protocol == Protocol::Tcp {
                 Default::default()
             } else {
                 [options].into()
             },
-            ..WireCluster::default()
-        };
+        });
         self.insert(Kind::Cluster, name, &any(&cluster));
     }
 
     pub(crate) fn aggregate(&mut self, name: &str, members: &[&str]) {
-        let members = ClusterConfig { clusters: members.iter().map(|member| (*member).to_owned()).collect() };
-        let kind = CustomClusterType { typed_config: Some(any(&members)), ..CustomClusterType::default() };
+        let members = message!(ClusterConfig { clusters: members.iter().map(|member| (*member).to_owned()).collect() });
+        let kind = message!(CustomClusterType { typed_config: Some(any(&members)) });
         let cluster_discovery_type = Some(ClusterDiscoveryType::ClusterType(kind));
-        let cluster = WireCluster { name: name.to_owned(), cluster_discovery_type, ..WireCluster::default() };
+        let cluster = message!(WireCluster { name: name.to_owned(), cluster_discovery_type });
         self.insert(Kind::Cluster, name, &any(&cluster));
     }
 

@@ -18,7 +18,7 @@ impl Fraction {
             Ok(DenominatorType::Hundred) => 100,
             Ok(DenominatorType::TenThousand) => 10_000,
             Ok(DenominatorType::Million) => 1_000_000,
-            Err(_) => return Err("a percentage has an unknown denominator".to_owned()),
+            Ok(_) | Err(_) => return Err("a percentage has an unknown denominator".to_owned()),
         };
         Ok(Self { numerator: wire.numerator, denominator })
     }

@@ -82,6 +82,7 @@ impl Test {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::borrow::Cow;
+    use weft_proto::message;
 
     use weft_proto::envoy::kind::Int64Range;
     use weft_proto::envoy::matcher::StringMatcher;
@@ -116,9 +117,9 @@ mod tests {
     fn a_condition_holds_as_in_envoy() {
         let exact = |text: &str| {
             let exact = Some(MatchPattern::Exact(text.to_owned()));
-            Some(Specifier::StringMatch(StringMatcher { ignore_case: false, match_pattern: exact }))
+            Some(Specifier::StringMatch(message!(StringMatcher { ignore_case: false, match_pattern: exact })))
         };
-        let range = Some(Specifier::RangeMatch(Int64Range { start: 10, end: 20 }));
+        let range = Some(Specifier::RangeMatch(message!(Int64Range { start: 10, end: 20 })));
         let plain = (false, false);
         let inverted = (true, false);
         let or_empty = (false, true);
@@ -145,7 +146,8 @@ mod tests {
         ];
         for (specifier, (invert_match, treat_missing_header_as_empty), requests) in cases {
             let name = "X".to_owned();
-            let wire = Wire { name, invert_match, treat_missing_header_as_empty, header_match_specifier: specifier };
+            let wire =
+                message!(Wire { name, invert_match, treat_missing_header_as_empty, header_match_specifier: specifier });
             let matcher = HeaderMatcher::read(&wire).unwrap();
             for (values, wanted) in requests {
                 assert_eq!(matcher.holds(&Values(values)), *wanted, "{wire:?} {values:?}");

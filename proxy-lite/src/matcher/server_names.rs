@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch};
+use weft_proto::message;
 
 /// The names of filter chains by server name. `*.a.test` stands for all names that end with `.a.test`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -14,7 +15,7 @@ impl ServerNames {
         let mut names = BTreeMap::new();
         for chain in chains {
             let Some(criteria) = &chain.filter_chain_match else { continue };
-            let only = FilterChainMatch { server_names: criteria.server_names.clone(), ..FilterChainMatch::default() };
+            let only = message!(FilterChainMatch { server_names: criteria.server_names.clone() });
             if only.server_names.is_empty() || *criteria != only {
                 return None;
             }
@@ -49,8 +50,8 @@ mod tests {
     fn the_longest_fitting_name_wins() {
         let chain = |name: &str, names: &[&str]| {
             let server_names = names.iter().map(|name| (*name).to_owned()).collect();
-            let filter_chain_match = Some(FilterChainMatch { server_names, ..FilterChainMatch::default() });
-            FilterChain { name: name.to_owned(), filter_chain_match, ..FilterChain::default() }
+            let filter_chain_match = Some(message!(FilterChainMatch { server_names }));
+            message!(FilterChain { name: name.to_owned(), filter_chain_match })
         };
         let names = ServerNames::read(&[chain("one", &["a.test", "*.a.test"]), chain("two", &["*.b.a.test"])]);
         let names = names.unwrap_or_default();
@@ -67,7 +68,7 @@ mod tests {
             assert_eq!(names.chain(name), wanted, "{name}");
         }
         assert_eq!(ServerNames::read(&[FilterChain::default()]), Some(ServerNames::default()));
-        let unnamed = FilterChain { filter_chain_match: Some(FilterChainMatch::default()), ..FilterChain::default() };
+        let unnamed = message!(FilterChain { filter_chain_match: Some(FilterChainMatch::default()) });
         assert_eq!(ServerNames::read(&[unnamed]), None);
     }
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use weft_proto::envoy::listener::FilterChainMatch;
+use weft_proto::message;
 
 use crate::decode::Fault;
 
@@ -13,9 +14,7 @@ pub(crate) struct SourceRanges(Vec<IpNet>);
 impl SourceRanges {
     pub(crate) fn read(wire: &FilterChainMatch) -> Result<Self, Fault> {
         let ranges = &wire.source_prefix_ranges;
-        if ranges.is_empty()
-            || *wire != (FilterChainMatch { source_prefix_ranges: ranges.clone(), ..Default::default() })
-        {
+        if ranges.is_empty() || *wire != message!(FilterChainMatch { source_prefix_ranges: ranges.clone() }) {
             return Err("expected one filter chain whose filter_chain_match has only source_prefix_ranges".to_owned());
         }
 

@@ -48,7 +48,7 @@ impl TextMatcher {
             Some(MatchPattern::SafeRegex(regex)) => {
                 return Ok(Self { form: Form::Regex(whole(&regex.regex)?), ignore_case: false });
             }
-            Some(MatchPattern::Custom(_)) | None => {
+            Some(_) | None => {
                 return Err("a type of string matcher is not supported".into());
             }
         };
@@ -92,15 +92,16 @@ fn whole(pattern: &str) -> Result<Arc<Regex>, Fault> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use weft_proto::envoy::matcher::RegexMatcher;
+    use weft_proto::message;
 
     use super::*;
 
     #[test]
     fn each_form_matches_what_it_says() {
-        let text =
-            |pattern, ignore_case| TextMatcher::read(&StringMatcher { ignore_case, match_pattern: Some(pattern) });
-        let regex =
-            |regex: &str| MatchPattern::SafeRegex(RegexMatcher { regex: regex.to_owned(), ..RegexMatcher::default() });
+        let text = |pattern, ignore_case| {
+            TextMatcher::read(&message!(StringMatcher { ignore_case, match_pattern: Some(pattern) }))
+        };
+        let regex = |regex: &str| MatchPattern::SafeRegex(message!(RegexMatcher { regex: regex.to_owned() }));
         for (pattern, ignore_case, fits, fails) in [
             (MatchPattern::Exact("Ab".into()), false, "Ab", "ab"),
             (MatchPattern::Exact("Ab".into()), true, "aB", "abc"),

@@ -13,6 +13,7 @@ use weft_proto::envoy::authorization::{AttributeContext, CheckRequest, CheckResp
 use weft_proto::envoy::core::socket_address::PortSpecifier;
 use weft_proto::envoy::core::{Address, HeaderValueOption, SocketAddress, address};
 use weft_proto::google::protobuf::Timestamp;
+use weft_proto::message;
 
 use super::exchange::Done;
 use super::failure::Failure;
@@ -91,13 +92,12 @@ pub(crate) struct Check {
 fn peer(address: Option<&NetAddr>, principal: &str) -> Peer {
     let address = if let Some(NetAddr::Ip(ip)) = address {
         let port_specifier = Some(PortSpecifier::PortValue(ip.port().into()));
-        let socket =
-            SocketAddress { address: ip.ip().to_canonical().to_string(), port_specifier, ..SocketAddress::default() };
-        Some(Address { address: Some(address::Address::SocketAddress(socket)) })
+        let socket = message!(SocketAddress { address: ip.ip().to_canonical().to_string(), port_specifier });
+        Some(message!(Address { address: Some(address::Address::SocketAddress(socket)) }))
     } else {
         None
     };
-    Peer { address, principal: principal.to_owned(), ..Peer::default() }
+    message!(Peer { address, principal: principal.to_owned() })
 }
 
 /// The header changes of an allowed request.
@@ -211,8 +211,8 @@ impl Check {
     fn grpc_request(&self, request: Option<Request>) -> (Vec<u8>, Vec<u8>) {
         let source = Some(self.caller.clone());
         let destination = Some(self.called.clone());
-        let attributes = AttributeContext { source, destination, request, ..AttributeContext::default() };
-        let message = CheckRequest { attributes: Some(attributes) }.encode_to_vec();
+        let attributes = message!(AttributeContext { source, destination, request });
+        let message = message!(CheckRequest { attributes: Some(attributes) }).encode_to_vec();
 
         // gRPC's framing: a flag for "not compressed", and the length of the message.
         let mut input = vec![0];
@@ -247,7 +247,7 @@ impl Check {
         }
         headers.remove("host");
 
-        let request = HttpRequest {
+        let request = message!(HttpRequest {
             id: header("x-request-id"),
             method: header(":method"),
             path: header(":path"),
@@ -256,9 +256,8 @@ impl Check {
             size: header("content-length").parse().unwrap_or(-1),
             protocol: self.protocol.to_owned(),
             headers,
-            ..HttpRequest::default()
-        };
-        Request { time: Some(now()), http: Some(request) }
+        });
+        message!(Request { time: Some(now()), http: Some(request) })
     }
 
     /// The request to an HTTP service: the head without the body.
@@ -337,7 +336,7 @@ fn grpc_decision(done: &Done, body: &[u8]) -> Option<Result<Allowed, LocalReply>
     let denied = match response.http_response {
         Some(HttpResponse::DeniedResponse(denied)) => denied,
         Some(HttpResponse::ErrorResponse(_)) => return None,
-        Some(HttpResponse::OkResponse(_)) | None => DeniedHttpResponse::default(),
+        Some(_) | None => DeniedHttpResponse::default(),
     };
     let status = denied.status.and_then(|status| u16::try_from(status.code).ok()).filter(|code| *code >= 200);
     let mut headers = Vec::new();
@@ -386,7 +385,7 @@ fn values(headers: Vec<&HeaderValueOption>) -> Vec<(String, Vec<u8>)> {
 fn now() -> Timestamp {
     let now = clock::since_1970();
     let nanos = i32::try_from(now.subsec_nanos()).unwrap_or_default();
-    Timestamp { seconds: i64::try_from(now.as_secs()).unwrap_or_default(), nanos }
+    message!(Timestamp { seconds: i64::try_from(now.as_secs()).unwrap_or_default(), nanos })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use weft_proto::envoy::extension::rate_limit::rate_limit_descriptor::Entry;
 use weft_proto::envoy::rate_limits::RateLimitRequest;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_client::RateLimitServiceClient;
+use weft_proto::message;
 
 use super::failure::Failure;
 use super::forward::Forwarding;
@@ -64,9 +65,9 @@ pub(crate) fn serve(control_plane: watch::Receiver<Option<Channel>>) {
 /// Passes one question to the control plane's rate limit service, and its answer to the waiting request.
 async fn ask_control_plane(channel: Channel, question: Question) {
     let Question { domain, mut answer } = question;
-    let entries = vec![Entry { key: "generic_key".to_owned(), value: "all".to_owned() }];
-    let descriptors = vec![RateLimitDescriptor { entries, ..RateLimitDescriptor::default() }];
-    let request = RateLimitRequest { domain, descriptors, ..RateLimitRequest::default() };
+    let entries = vec![message!(Entry { key: "generic_key".to_owned(), value: "all".to_owned() })];
+    let descriptors = vec![message!(RateLimitDescriptor { entries })];
+    let request = message!(RateLimitRequest { domain, descriptors });
 
     let mut client = RateLimitServiceClient::new(channel);
     let reply = tokio::select! {

@@ -132,6 +132,8 @@ pub(super) fn change<'c>(
                 AppendIfExistsOrAdd => &mut to_add,
                 AddIfAbsent if current.header(&added.name).is_none() => &mut to_add,
                 OverwriteIfExists | AddIfAbsent => continue,
+                // An action of a newer Envoy is not known here.
+                _ => continue,
             };
             let value = added.value.value(&entry);
             if added.keeps_empty || !value.is_empty() {

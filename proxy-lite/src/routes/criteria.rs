@@ -7,6 +7,7 @@ use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::route::query_parameter_matcher::QueryParameterMatchSpecifier;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::envoy::route::{CookieMatcher, QueryParameterMatcher, RouteMatch};
+use weft_proto::message;
 
 use crate::decode::Fault;
 use crate::decode::refuse::refuse;
@@ -86,7 +87,7 @@ impl Criteria {
 impl PathMatcher {
     fn read(wire: &RouteMatch) -> Result<Self, Fault> {
         let ignore_case = wire.case_sensitive.is_some_and(|is_sensitive| !is_sensitive.value);
-        let text = |pattern| TextMatcher::read(&StringMatcher { ignore_case, match_pattern: Some(pattern) });
+        let text = |pattern| TextMatcher::read(&message!(StringMatcher { ignore_case, match_pattern: Some(pattern) }));
         Ok(match &wire.path_specifier {
             // Every path begins with a slash.
             Some(PathSpecifier::Prefix(prefix)) if matches!(prefix.as_str(), "" | "/") => Self::Any,
@@ -98,6 +99,7 @@ impl PathMatcher {
             }
             Some(PathSpecifier::ConnectMatcher(_)) => return Err("connect_matcher is not supported".to_owned()),
             Some(PathSpecifier::PathMatchPolicy(_)) => return Err("path_match_policy is not supported".to_owned()),
+            Some(_) => return Err("this path_specifier is not supported".to_owned()),
             None => return Err("the match has no path_specifier".to_owned()),
         })
     }
@@ -145,6 +147,7 @@ fn parameter(wire: &QueryParameterMatcher) -> Result<(String, Parameter), Fault>
         None => Parameter::Present(true),
         Some(QueryParameterMatchSpecifier::PresentMatch(is_present)) => Parameter::Present(*is_present),
         Some(QueryParameterMatchSpecifier::StringMatch(text)) => Parameter::Text(TextMatcher::read(text)?),
+        Some(_) => return Err("this match of a query parameter is not supported".to_owned()),
     };
     Ok((wire.name.clone(), condition))
 }

@@ -64,7 +64,7 @@ fn delay(wire: &FaultDelay) -> Result<(Duration, Fraction), Fault> {
         Some(FaultDelaySecifier::FixedDelay(delay)) => {
             Ok((duration(*delay), Fraction::read(&wire.percentage.unwrap_or_default())?))
         }
-        Some(FaultDelaySecifier::HeaderDelay(_)) | None => Err("an injected delay needs a fixed_delay".to_owned()),
+        Some(_) | None => Err("an injected delay needs a fixed_delay".to_owned()),
     }
 }
 
@@ -73,7 +73,7 @@ fn abort(wire: &FaultAbort) -> Result<(Abort, Fraction), Fault> {
     let (status, grpc_status) = match &wire.error_type {
         Some(ErrorType::HttpStatus(status)) => (*status, None),
         Some(ErrorType::GrpcStatus(status)) => (200, Some(*status)),
-        Some(ErrorType::HeaderAbort(_)) | None => {
+        Some(_) | None => {
             return Err("an injected abort needs an http_status or a grpc_status".to_owned());
         }
     };
@@ -89,6 +89,7 @@ fn abort(wire: &FaultAbort) -> Result<(Abort, Fraction), Fault> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::borrow::Cow;
+    use weft_proto::message;
 
     use weft_proto::envoy::kind::FractionalPercent;
 
@@ -108,21 +109,16 @@ mod tests {
 
     #[test]
     fn a_share_of_the_selected_requests_gets_faults() {
-        let share = |numerator| Some(FractionalPercent { numerator, ..FractionalPercent::default() });
-        let second = weft_proto::google::protobuf::Duration { seconds: 1, nanos: 0 };
-        let wire = HttpFault {
-            headers: vec![weft_proto::envoy::route::HeaderMatcher { name: "x-test".to_owned(), ..Default::default() }],
-            delay: Some(FaultDelay {
+        let share = |numerator| Some(message!(FractionalPercent { numerator }));
+        let second = message!(weft_proto::google::protobuf::Duration { seconds: 1, nanos: 0 });
+        let wire = message!(HttpFault {
+            headers: vec![message!(weft_proto::envoy::route::HeaderMatcher { name: "x-test".to_owned() })],
+            delay: Some(message!(FaultDelay {
                 percentage: share(60),
                 fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(second)),
-            }),
-            abort: Some(FaultAbort {
-                percentage: share(30),
-                error_type: Some(ErrorType::HttpStatus(418)),
-                ..FaultAbort::default()
-            }),
-            ..HttpFault::default()
-        };
+            })),
+            abort: Some(message!(FaultAbort { percentage: share(30), error_type: Some(ErrorType::HttpStatus(418)) })),
+        });
         let faults = InjectedFaults::read(&wire).unwrap();
         let inject = |header, random: u64| {
             let (delay, abort) = faults.inject(&Get(header), || random);
@@ -133,7 +129,8 @@ mod tests {
         assert_eq!(inject("x-test", 160), (false, None));
         assert_eq!(inject("x-other", 0), (false, None));
         // Without a percentage, no request gets the fault, as in Envoy.
-        let never = HttpFault { abort: Some(FaultAbort { percentage: None, ..wire.abort.unwrap() }), ..wire };
+        let mut never = wire;
+        never.abort.as_mut().unwrap().percentage = None;
         assert_eq!(InjectedFaults::read(&never).unwrap().inject(&Get("x-test"), || 0).1, None);
     }
 }

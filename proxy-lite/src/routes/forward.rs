@@ -7,6 +7,7 @@ use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecif
 use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpecifier};
 use weft_proto::envoy::route::{RouteAction, WeightedCluster as Wire};
 use weft_proto::google::protobuf::BoolValue;
+use weft_proto::message;
 
 use super::criteria::Random;
 use super::hash_policy::HashPolicy;
@@ -115,7 +116,7 @@ impl Forward {
         }
 
         let upgrades = wire.upgrade_configs.iter().map(|upgrade| (upgrade.upgrade_type.as_str(), upgrade.enabled));
-        let auto_host_rewrite = HostRewriteSpecifier::AutoHostRewrite(BoolValue { value: true });
+        let auto_host_rewrite = HostRewriteSpecifier::AutoHostRewrite(message!(BoolValue { value: true }));
         let mirrors = &wire.request_mirror_policies;
 
         Ok(Self {
@@ -171,12 +172,7 @@ impl WeightedClusters {
                 Ok(Self { list: vec![only], total: 1, is_by_hash: false })
             }
             Some(ClusterSpecifier::WeightedClusters(wire)) => Self::weighted(wire, names),
-            Some(
-                ClusterSpecifier::ClusterHeader(_)
-                | ClusterSpecifier::ClusterSpecifierPlugin(_)
-                | ClusterSpecifier::InlineClusterSpecifierPlugin(_),
-            )
-            | None => Err("a route needs a cluster or weighted_clusters".to_owned()),
+            Some(_) | None => Err("a route needs a cluster or weighted_clusters".to_owned()),
         }
     }
 
@@ -188,6 +184,7 @@ impl WeightedClusters {
             Some(RandomValueSpecifier::HeaderName(_)) => {
                 return Err("header_name of weighted_clusters is not supported".to_owned());
             }
+            Some(_) => return Err("this random_value_specifier is not supported".to_owned()),
         };
         let list = wire.clusters.iter().map(|cluster| WeightedCluster::read(cluster, names));
         let list = list.collect::<Result<Vec<_>, _>>()?;

@@ -58,7 +58,7 @@ impl HashPolicy {
             Some(PolicySpecifier::Cookie(cookie)) => Hashed::Cookie(Cookie::read(cookie)),
             Some(PolicySpecifier::ConnectionProperties(properties)) if properties.source_ip => Hashed::SourceIp,
             Some(PolicySpecifier::QueryParameter(parameter)) => Hashed::QueryParameter(parameter.name.clone()),
-            Some(PolicySpecifier::ConnectionProperties(_) | PolicySpecifier::FilterState(_)) | None => {
+            Some(_) | None => {
                 return Err("a type of hash_policy is not supported".to_owned());
             }
         };
@@ -160,6 +160,7 @@ impl Cookie {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::borrow::Cow;
+    use weft_proto::message;
 
     use weft_proto::envoy::route::route_action::hash_policy::{
         ConnectionProperties, CookieAttribute, Header, QueryParameter,
@@ -186,7 +187,7 @@ mod tests {
     }
 
     fn read(specifier: PolicySpecifier, terminal: bool) -> HashPolicy {
-        HashPolicy::read(&Wire { terminal, policy_specifier: Some(specifier) }).unwrap()
+        HashPolicy::read(&message!(Wire { terminal, policy_specifier: Some(specifier) })).unwrap()
     }
 
     fn hash(policies: &[HashPolicy], request: &Get) -> RequestHash {
@@ -194,26 +195,26 @@ mod tests {
     }
 
     fn cookie(ttl: Option<i64>) -> PolicySpecifier {
-        let secure = CookieAttribute { name: "Secure".to_owned(), value: String::new() };
-        PolicySpecifier::Cookie(WireCookie {
+        let secure = message!(CookieAttribute { name: "Secure".to_owned(), value: String::new() });
+        PolicySpecifier::Cookie(message!(WireCookie {
             name: "sid".to_owned(),
-            ttl: ttl.map(|seconds| Duration { seconds, nanos: 0 }),
+            ttl: ttl.map(|seconds| message!(Duration { seconds, nanos: 0 })),
             path: "/p".to_owned(),
             attributes: vec![secure],
-        })
+        }))
     }
 
     #[test]
     fn requests_with_the_same_value_have_the_same_hash() {
-        let header = PolicySpecifier::Header(Header { header_name: "X-User".to_owned(), ..Header::default() });
+        let header = PolicySpecifier::Header(message!(Header { header_name: "X-User".to_owned() }));
         let user = |user| Get(user, None);
         let by_header = [read(header.clone(), false)];
         assert_eq!(hash(&by_header, &user(Some("a"))).hash, Some(digest(b"a")));
         assert_eq!(hash(&by_header, &user(None)), RequestHash::default());
         assert_eq!(digest(b"a"), 0xd24e_c4f1_a98c_6e5b, "the hash is xxHash64");
 
-        let source = PolicySpecifier::ConnectionProperties(ConnectionProperties { source_ip: true });
-        let query = PolicySpecifier::QueryParameter(QueryParameter { name: "q".to_owned() });
+        let source = PolicySpecifier::ConnectionProperties(message!(ConnectionProperties { source_ip: true }));
+        let query = PolicySpecifier::QueryParameter(message!(QueryParameter { name: "q".to_owned() }));
         let all = |terminal| [read(header.clone(), terminal), read(source.clone(), false), read(query.clone(), false)];
         let both = |one: &[u8], other: &[u8]| digest(one).rotate_left(1) ^ digest(other);
         assert_eq!(hash(&all(false), &user(None)).hash, Some(both(b"10.0.0.1", b"1")));

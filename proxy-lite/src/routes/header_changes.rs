@@ -90,14 +90,15 @@ fn name(text: &str) -> Result<Option<String>, Fault> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use weft_proto::envoy::core::HeaderValue;
+    use weft_proto::message;
 
     use super::*;
 
     #[test]
     fn headers_that_would_make_a_message_invalid_are_rejected() {
         let add = |key: &str, value: &str| {
-            let header = HeaderValue { key: key.to_owned(), value: value.to_owned(), ..HeaderValue::default() };
-            HeaderChanges::read(&[HeaderValueOption { header: Some(header), ..HeaderValueOption::default() }], &[])
+            let header = message!(HeaderValue { key: key.to_owned(), value: value.to_owned() });
+            HeaderChanges::read(&[message!(HeaderValueOption { header: Some(header) })], &[])
         };
         assert!(add("X-Caller", "%REQ(x)% 50%%").is_ok_and(|changes| changes.is_some()));
         for (key, value) in [("x y", ""), ("", ""), (":path", "/"), ("x", "a\r\nb: c")] {
@@ -108,10 +109,8 @@ mod tests {
 
     #[test]
     fn changes_of_the_proxys_own_headers_are_left_out() {
-        let add = |key: &str| HeaderValueOption {
-            header: Some(HeaderValue { key: key.to_owned(), ..HeaderValue::default() }),
-            ..HeaderValueOption::default()
-        };
+        let add =
+            |key: &str| message!(HeaderValueOption { header: Some(message!(HeaderValue { key: key.to_owned() })) });
         let removed = ["Keep-Alive", "x-one", "host"].map(str::to_owned);
         let changes = HeaderChanges::read(&[add("Connection"), add("x-two")], &removed).unwrap().unwrap();
         assert_eq!(changes.removed, ["x-one"]);

@@ -43,7 +43,7 @@ impl Mirror {
             match &mutation.action {
                 Some(Action::Append(header)) => added.push(header.clone()),
                 Some(Action::Remove(name)) => removed.push(name.clone()),
-                Some(Action::RemoveOnMatch(_)) | None => {
+                Some(_) | None => {
                     return Err("a type of request_headers_mutations is not supported".to_owned());
                 }
             }

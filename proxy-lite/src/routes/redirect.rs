@@ -43,7 +43,7 @@ impl Redirect {
             Ok(RedirectResponseCode::SeeOther) => 303,
             Ok(RedirectResponseCode::TemporaryRedirect) => 307,
             Ok(RedirectResponseCode::PermanentRedirect) => 308,
-            Err(_) => return Err("the response_code of a redirect is unknown".to_owned()),
+            Ok(_) | Err(_) => return Err("the response_code of a redirect is unknown".to_owned()),
         };
 
         // A scheme or host with anything but visible ASCII characters is ignored with a warning.
@@ -52,6 +52,7 @@ impl Redirect {
             Some(SchemeRewriteSpecifier::HttpsRedirect(true)) => Some("https".to_owned()),
             Some(SchemeRewriteSpecifier::HttpsRedirect(false)) | None => None,
             Some(SchemeRewriteSpecifier::SchemeRedirect(scheme)) => if_usable("scheme_redirect", scheme),
+            Some(_) => return Err("this scheme_rewrite_specifier is not supported".to_owned()),
         };
         let host = if_usable("host_redirect", &wire.host_redirect);
         let port = match wire.port_redirect {
@@ -67,6 +68,7 @@ impl Redirect {
             }
             Some(PathRewriteSpecifier::RegexRewrite(regex)) => NewPath::Rewritten(PathRewrite::regex(regex)?),
             Some(PathRewriteSpecifier::PathRewrite(_)) => return Err("path_rewrite is not supported".to_owned()),
+            Some(_) => return Err("this path_rewrite_specifier is not supported".to_owned()),
             None => NewPath::Same,
         };
 
@@ -138,7 +140,7 @@ impl DirectResponse {
             Some(Specifier::InlineBytes(bytes)) => {
                 String::from_utf8(bytes.clone()).map_err(|_| "the body of a direct_response has to be UTF-8")?
             }
-            Some(Specifier::Filename(_) | Specifier::EnvironmentVariable(_)) => {
+            Some(_) => {
                 return Err("the body of a direct_response has to be inline".to_owned());
             }
         };
@@ -156,6 +158,7 @@ impl DirectResponse {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::borrow::Cow;
+    use weft_proto::message;
 
     use super::*;
 
@@ -182,17 +185,18 @@ mod tests {
     #[test]
     fn clients_are_redirected_as_in_envoy() {
         let plain = RedirectAction::default;
-        let path = |path: PathRewriteSpecifier| RedirectAction { path_rewrite_specifier: Some(path), ..plain() };
+        let path =
+            |path: PathRewriteSpecifier| message!(RedirectAction { path_rewrite_specifier: Some(path), ..plain() });
         let fixed = |to: &str| path(PathRewriteSpecifier::PathRedirect(to.to_owned()));
-        let scheme = |scheme| RedirectAction { scheme_rewrite_specifier: Some(scheme), ..plain() };
+        let scheme = |scheme| message!(RedirectAction { scheme_rewrite_specifier: Some(scheme), ..plain() });
         let https = || scheme(SchemeRewriteSpecifier::HttpsRedirect(true));
-        let host = || RedirectAction { host_redirect: "h".to_owned(), ..plain() };
-        let strip = |redirect| RedirectAction { strip_query: true, ..redirect };
+        let host = || message!(RedirectAction { host_redirect: "h".to_owned(), ..plain() });
+        let strip = |redirect| message!(RedirectAction { strip_query: true, ..redirect });
         for (wire, from, wanted) in [
             (host(), "c:80", "http://h/ab?q"),
-            (RedirectAction { port_redirect: 81, ..host() }, "c", "http://h:81/ab?q"),
-            (RedirectAction { port_redirect: 81, ..plain() }, "c:80", "http://c:81/ab?q"),
-            (RedirectAction { port_redirect: 81, ..plain() }, "[::1]", "http://[::1]:81/ab?q"),
+            (message!(RedirectAction { port_redirect: 81, ..host() }), "c", "http://h:81/ab?q"),
+            (message!(RedirectAction { port_redirect: 81, ..plain() }), "c:80", "http://c:81/ab?q"),
+            (message!(RedirectAction { port_redirect: 81, ..plain() }), "[::1]", "http://[::1]:81/ab?q"),
             (https(), "c:80", "https://c/ab?q"),
             (https(), "c:81", "https://c:81/ab?q"),
             (https(), "[::1]:80", "https://[::1]/ab?q"),
@@ -200,7 +204,7 @@ mod tests {
             (fixed("/n"), "c:80", "http://c:80/n?q"),
             (fixed("/n?x"), "c", "http://c/n?x"),
             (fixed("/n ä"), "c", "http://c/n%20%C3%A4?q"),
-            (RedirectAction { host_redirect: "h h".to_owned(), ..fixed("/n") }, "c", "http://c/n?q"),
+            (message!(RedirectAction { host_redirect: "h h".to_owned(), ..fixed("/n") }), "c", "http://c/n?q"),
             (strip(fixed("/n?x")), "c", "http://c/n?x"),
             (strip(fixed("/n")), "c", "http://c/n"),
             (strip(host()), "c", "http://h/ab"),
@@ -217,11 +221,10 @@ mod tests {
     #[test]
     fn long_bodies_and_invalid_statuses_are_rejected() {
         let read = |status, body: &str| {
-            let body = weft_proto::envoy::core::DataSource {
+            let body = message!(weft_proto::envoy::core::DataSource {
                 specifier: Some(Specifier::InlineString(body.to_owned())),
-                ..Default::default()
-            };
-            DirectResponse::read(&DirectResponseAction { status, body: Some(body), body_format: None }, 4)
+            });
+            DirectResponse::read(&message!(DirectResponseAction { status, body: Some(body), body_format: None }), 4)
         };
         assert_eq!(read(503, "busy").unwrap().body, "busy");
         assert!(read(503, "busy!").is_err() && read(199, "").is_err() && read(600, "").is_err());

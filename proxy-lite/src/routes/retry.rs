@@ -168,6 +168,7 @@ fn avoids_tried(wire: &[RetryHostPredicate]) -> Result<bool, Fault> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use weft_proto::message;
 
     /// The expected decisions are those of Envoy 1.40.
     #[test]
@@ -204,8 +205,7 @@ mod tests {
             ("nonsense", vec![]),
             ("", vec![]),
         ] {
-            let wire =
-                Wire { retry_on: retry_on.to_owned(), retriable_status_codes: vec![404, 429], ..Wire::default() };
+            let wire = message!(Wire { retry_on: retry_on.to_owned(), retriable_status_codes: vec![404, 429] });
             let policy = RetryPolicy::read(&wire, None).unwrap();
             let covered: Vec<_> = all.into_iter().filter(|failure| policy.covers(*failure)).collect();
             assert_eq!(covered, wanted, "{retry_on}");
@@ -214,8 +214,10 @@ mod tests {
 
     #[test]
     fn pauses_have_envoys_bounds() {
-        let wire = |ms: i32| Some(weft_proto::google::protobuf::Duration { seconds: 0, nanos: ms * 1_000_000 });
-        let read = |first, most| pauses(Some(&RetryBackOff { base_interval: wire(first), max_interval: most }));
+        let wire =
+            |ms: i32| Some(message!(weft_proto::google::protobuf::Duration { seconds: 0, nanos: ms * 1_000_000 }));
+        let read =
+            |first, most| pauses(Some(&message!(RetryBackOff { base_interval: wire(first), max_interval: most })));
         let ms = Duration::from_millis;
         assert_eq!(pauses(None), Ok((ms(25), ms(250))));
         assert_eq!(read(100, None), Ok((ms(100), ms(1000))));

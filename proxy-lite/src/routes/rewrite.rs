@@ -149,12 +149,16 @@ pub(super) fn visible(field: &str, text: &str) -> Option<String> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use weft_proto::envoy::matcher::RegexMatcher;
+    use weft_proto::message;
 
     use super::*;
 
     fn regex(pattern: &str, substitution: &str) -> Result<PathRewrite, Fault> {
-        let pattern = RegexMatcher { regex: pattern.to_owned(), ..RegexMatcher::default() };
-        PathRewrite::regex(&RegexMatchAndSubstitute { pattern: Some(pattern), substitution: substitution.to_owned() })
+        let pattern = message!(RegexMatcher { regex: pattern.to_owned() });
+        PathRewrite::regex(&message!(RegexMatchAndSubstitute {
+            pattern: Some(pattern),
+            substitution: substitution.to_owned(),
+        }))
     }
 
     /// The expected paths are those of Envoy 1.40, except that this proxy encodes characters that are not allowed.

@@ -132,7 +132,7 @@ impl Route {
             Some(WireAction::DirectResponse(response)) => {
                 Action::Respond(DirectResponse::read(response, shared.body_max)?)
             }
-            Some(WireAction::FilterAction(_) | WireAction::NonForwardingAction(_)) | None => {
+            Some(_) | None => {
                 return Err("expected the action route, redirect or direct_response".to_owned());
             }
         };
@@ -199,14 +199,14 @@ fn authorizer(config: &Any, names: &mut ClusterNames) -> Result<(Arc<Authorizati
 }
 
 fn body_limit(config: &Any) -> Result<u64, Fault> {
-    let BodySizeLimit { max_request_bytes } = unpack::<BodySizeLimit>(config)?;
+    let BodySizeLimit { max_request_bytes, .. } = unpack::<BodySizeLimit>(config)?;
     max_request_bytes.map(|bytes| bytes.value).ok_or_else(|| format!("{BODY_LIMIT} needs max_request_bytes"))
 }
 
 fn jwt_requirement(config: &Any) -> Result<Box<str>, Fault> {
     match unpack::<PerRouteConfig>(config)?.requirement_specifier {
         Some(RequirementSpecifier::RequirementName(name)) => Ok(name.into()),
-        Some(RequirementSpecifier::Disabled(_)) | None => Err(format!("{JWT} needs a requirement_name for a route")),
+        Some(_) | None => Err(format!("{JWT} needs a requirement_name for a route")),
     }
 }
 

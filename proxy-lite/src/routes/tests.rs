@@ -16,6 +16,7 @@ use weft_proto::envoy::route::{
     CookieMatcher, QueryParameterMatcher, Route as WireRoute, RouteAction, RouteMatch, WeightedCluster,
 };
 use weft_proto::google::protobuf::{BoolValue, UInt32Value};
+use weft_proto::message;
 
 use super::*;
 
@@ -42,22 +43,17 @@ fn read(table: &RouteConfiguration) -> Result<Routes, Fault> {
 }
 
 fn table(routes: Vec<WireRoute>) -> RouteConfiguration {
-    let host = VirtualHost { domains: vec!["*".to_owned()], routes, ..VirtualHost::default() };
-    RouteConfiguration { virtual_hosts: vec![host], ..RouteConfiguration::default() }
+    let host = message!(VirtualHost { domains: vec!["*".to_owned()], routes });
+    message!(RouteConfiguration { virtual_hosts: vec![host] })
 }
 
 fn route(name: &str, matching: RouteMatch, cluster: ClusterSpecifier) -> WireRoute {
-    let action = RouteAction { cluster_specifier: Some(cluster), ..RouteAction::default() };
-    WireRoute {
-        name: name.to_owned(),
-        r#match: Some(matching),
-        action: Some(WireAction::Route(action)),
-        ..WireRoute::default()
-    }
+    let action = message!(RouteAction { cluster_specifier: Some(cluster) });
+    message!(WireRoute { name: name.to_owned(), r#match: Some(matching), action: Some(WireAction::Route(action)) })
 }
 
 fn path(path: PathSpecifier) -> RouteMatch {
-    RouteMatch { path_specifier: Some(path), ..RouteMatch::default() }
+    message!(RouteMatch { path_specifier: Some(path) })
 }
 
 fn any() -> RouteMatch {
@@ -65,7 +61,7 @@ fn any() -> RouteMatch {
 }
 
 fn exact(text: &str) -> StringMatcher {
-    StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())), ..StringMatcher::default() }
+    message!(StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())) })
 }
 
 fn to(cluster: &str) -> ClusterSpecifier {
@@ -83,10 +79,10 @@ fn paths_match_as_in_envoy() {
     let prefix = |text: &str| path(PathSpecifier::Prefix(text.to_owned()));
     let whole = |text: &str| path(PathSpecifier::Path(text.to_owned()));
     let segments = |text: &str| path(PathSpecifier::PathSeparatedPrefix(text.to_owned()));
-    let regex = |regex: &str| {
-        path(PathSpecifier::SafeRegex(RegexMatcher { regex: regex.to_owned(), ..RegexMatcher::default() }))
+    let regex = |regex: &str| path(PathSpecifier::SafeRegex(message!(RegexMatcher { regex: regex.to_owned() })));
+    let any_case = |matching: RouteMatch| {
+        message!(RouteMatch { case_sensitive: Some(message!(BoolValue { value: false })), ..matching })
     };
-    let any_case = |matching: RouteMatch| RouteMatch { case_sensitive: Some(BoolValue { value: false }), ..matching };
     for (matching, taken, others) in [
         (prefix("/a"), vec!["/a", "/ab", "/a?x"], vec!["/A", "/b/a"]),
         (prefix("/a?"), vec![], vec!["/a?b"]),
@@ -122,8 +118,9 @@ fn query_parameters_match_as_in_envoy() {
         (present(false), vec!["b", ""], vec!["a"]),
         (None, vec!["a"], vec!["b"]),
     ] {
-        let parameter = QueryParameterMatcher { name: "a".to_owned(), query_parameter_match_specifier: condition };
-        let matching = RouteMatch { query_parameters: vec![parameter], ..any() };
+        let parameter =
+            message!(QueryParameterMatcher { name: "a".to_owned(), query_parameter_match_specifier: condition });
+        let matching = message!(RouteMatch { query_parameters: vec![parameter], ..any() });
         for (queries, wanted) in [(taken, true), (others, false)] {
             for query in queries {
                 let path = format!("/p?{query}");
@@ -136,8 +133,8 @@ fn query_parameters_match_as_in_envoy() {
 #[test]
 fn cookies_and_grpc_calls_match_as_in_envoy() {
     let cookie = |text: &str, invert_match| {
-        let cookie = CookieMatcher { name: "c".to_owned(), string_match: Some(exact(text)), invert_match };
-        RouteMatch { cookies: vec![cookie], ..any() }
+        let cookie = message!(CookieMatcher { name: "c".to_owned(), string_match: Some(exact(text)), invert_match });
+        message!(RouteMatch { cookies: vec![cookie], ..any() })
     };
     let is_one = [
         (vec!["c=1"], true),
@@ -160,7 +157,7 @@ fn cookies_and_grpc_calls_match_as_in_envoy() {
     assert!(fits(cookie("", false), &Get("/", &[("cookie", "c=")])));
     assert!(!fits(cookie("", false), &Get("/", &[("cookie", "c")])));
 
-    let grpc = RouteMatch { grpc: Some(GrpcRouteMatchOptions {}), ..any() };
+    let grpc = message!(RouteMatch { grpc: Some(GrpcRouteMatchOptions::default()), ..any() });
     for (kind, wanted) in [
         ("application/grpc", true),
         ("application/grpc+proto", true),
@@ -174,11 +171,14 @@ fn cookies_and_grpc_calls_match_as_in_envoy() {
 #[test]
 fn the_first_matching_route_decides() {
     let share = |numerator| {
-        let share = Some(FractionalPercent { numerator, ..FractionalPercent::default() });
-        RouteMatch {
-            runtime_fraction: Some(RuntimeFractionalPercent { default_value: share, runtime_key: String::new() }),
+        let share = Some(message!(FractionalPercent { numerator }));
+        message!(RouteMatch {
+            runtime_fraction: Some(message!(RuntimeFractionalPercent {
+                default_value: share,
+                runtime_key: String::new(),
+            })),
             ..any()
-        }
+        })
     };
     let admin = path(PathSpecifier::Prefix("/admin".to_owned()));
     let routes = [("first", admin), ("share", share(30)), ("last", any())];
@@ -195,13 +195,11 @@ fn the_first_matching_route_decides() {
 #[test]
 fn requests_are_split_by_weight() {
     let split = |weights: &[(&str, u32)]| {
-        let cluster = |(name, value): &(&str, u32)| ClusterWeight {
-            name: (*name).to_owned(),
-            weight: Some(UInt32Value { value: *value }),
-            ..ClusterWeight::default()
+        let cluster = |(name, value): &(&str, u32)| {
+            message!(ClusterWeight { name: (*name).to_owned(), weight: Some(message!(UInt32Value { value: *value })) })
         };
         let clusters = weights.iter().map(cluster).collect();
-        let wire = ClusterSpecifier::WeightedClusters(WeightedCluster { clusters, ..WeightedCluster::default() });
+        let wire = ClusterSpecifier::WeightedClusters(message!(WeightedCluster { clusters }));
         read(&table(vec![route("", any(), wire)]))
     };
     let routes = split(&[("a", 3), ("none", 0), ("b", 1), ("a", 1)]).unwrap();
@@ -224,14 +222,15 @@ fn unsupported_fields_are_named() {
 
 /// A table with a virtual host for each domain, whose requests go to a cluster of the same name.
 fn hosts(domains: impl IntoIterator<Item = impl AsRef<str>>) -> RouteConfiguration {
-    let host = |name: &str| VirtualHost {
-        name: name.to_owned(),
-        domains: vec![name.to_owned()],
-        routes: vec![route("", any(), to(name))],
-        ..VirtualHost::default()
+    let host = |name: &str| {
+        message!(VirtualHost {
+            name: name.to_owned(),
+            domains: vec![name.to_owned()],
+            routes: vec![route("", any(), to(name))],
+        })
     };
     let virtual_hosts = domains.into_iter().map(|domain| host(domain.as_ref())).collect();
-    RouteConfiguration { virtual_hosts, ignore_port_in_host_matching: true, ..RouteConfiguration::default() }
+    message!(RouteConfiguration { virtual_hosts, ignore_port_in_host_matching: true })
 }
 
 fn cluster_of<'a>(routes: &'a Routes, host: &str) -> Option<&'a str> {
@@ -257,7 +256,8 @@ fn domains_have_the_precedence_of_envoy() {
     ] {
         assert_eq!(cluster_of(&routes, host), Some(domain), "{host}");
     }
-    let with_ports = read(&RouteConfiguration { ignore_port_in_host_matching: false, ..hosts(["a:80"]) }).unwrap();
+    let with_ports =
+        read(&message!(RouteConfiguration { ignore_port_in_host_matching: false, ..hosts(["a:80"]) })).unwrap();
     assert_eq!(["a:80", "a"].map(|host| cluster_of(&with_ports, host)), [Some("a:80"), None]);
     assert_eq!(cluster_of(&read(&hosts([""; 0])).unwrap(), "a"), None);
     assert_eq!(read(&hosts(["a", "A"])).unwrap_err(), "the domain a appears twice");
@@ -285,9 +285,9 @@ fn a_new_version_reads_only_its_changed_hosts() {
 
 #[test]
 fn the_rules_of_a_route_apply_and_those_of_one_among_several_hosts_are_rejected() {
-    let allows_nothing =
-        weft_proto::envoy::filter::http::rbac::Rbac { rules: Some(Rbac::default()), ..Default::default() };
-    let filters = HashMap::from([(RBAC.to_owned(), weft_proto::any(&RbacPerRoute { rbac: Some(allows_nothing) }))]);
+    let allows_nothing = message!(weft_proto::envoy::filter::http::rbac::Rbac { rules: Some(Rbac::default()) });
+    let filters =
+        HashMap::from([(RBAC.to_owned(), weft_proto::any(&message!(RbacPerRoute { rbac: Some(allows_nothing) })))]);
     let mut wire = hosts(["a", "b"]);
     wire.virtual_hosts[0].routes[0].typed_per_filter_config.clone_from(&filters);
     let routes = read(&wire).unwrap();

@@ -292,17 +292,18 @@ mod tests {
     use weft_proto::envoy::cluster::Cluster;
     use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType};
     use weft_proto::envoy::discovery::Resource;
+    use weft_proto::message;
 
     use super::*;
 
     fn node(id: &str) -> Node {
-        Node { id: id.to_owned(), ..Node::default() }
+        message!(Node { id: id.to_owned() })
     }
 
     fn credentials(last_year: i32) -> Credentials {
         let mut params = CertificateParams::default();
         params.not_after = date_time_ymd(last_year, 1, 1);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let chain = params.self_signed(&key).unwrap().pem();
         Credentials::from_pem(&[key.serialize_pem(), chain].concat().into_bytes()).unwrap()
     }
@@ -317,15 +318,14 @@ mod tests {
         let mut store = StateStore::new(Some(StateDir::open(path.to_owned()).unwrap()), &node("web"));
         let mut session = store.restore().unwrap().session;
         let discovery = ClusterDiscoveryType::Type(DiscoveryType::Eds.into());
-        let cluster = Cluster { name: "api".into(), cluster_discovery_type: Some(discovery), ..Cluster::default() };
+        let cluster = message!(Cluster { name: "api".into(), cluster_discovery_type: Some(discovery) });
         let name = "api".to_owned();
         let version = "7".to_owned();
         let resource = Some(any(&cluster));
-        session.receive(DeltaDiscoveryResponse {
+        session.receive(message!(DeltaDiscoveryResponse {
             type_url: Kind::Cluster.type_url(),
-            resources: vec![Resource { name, version, resource, ..Resource::default() }],
-            ..DeltaDiscoveryResponse::default()
-        });
+            resources: vec![message!(Resource { name, version, resource })],
+        }));
         store.changed();
         store.flush(&mut session, Some(credentials)).await;
     }

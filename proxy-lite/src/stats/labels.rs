@@ -9,11 +9,9 @@ pub(crate) type Labels = Vec<(&'static str, String)>;
 
 /// The Prometheus labels that every time series has: they name the service that the proxy belongs to.
 pub(crate) fn of_proxy(node: &Node) -> Labels {
-    let known = |key: &str| match node.metadata.as_ref()?.fields.get(key)?.kind.as_ref()? {
-        Kind::StringValue(text) => Some(text.clone()),
-        Kind::NullValue(_) | Kind::NumberValue(_) | Kind::BoolValue(_) | Kind::StructValue(_) | Kind::ListValue(_) => {
-            None
-        }
+    let known = |key: &str| match &node.metadata.as_ref()?.fields.get(key)?.kind {
+        Some(Kind::StringValue(text)) => Some(text.clone()),
+        Some(_) | None => None,
     };
     let labels = [
         ("local_cluster", Some(node.cluster.clone())),

@@ -15,6 +15,7 @@ use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::extension::tls::{
     CertificateValidationContext, Secret, SpiffeCertValidatorConfig, TlsCertificate, secret,
 };
+use weft_proto::message;
 use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
@@ -111,8 +112,7 @@ impl SecretContent {
     /// Builds an Envoy `Secret` with this content inline as PEM, including a leaf's private key. Returns `None` if the
     /// content only names files.
     pub(crate) fn inline(&self, name: String) -> Option<Secret> {
-        let source =
-            |text| Some(DataSource { specifier: Some(Specifier::InlineString(text)), ..DataSource::default() });
+        let source = |text| Some(message!(DataSource { specifier: Some(Specifier::InlineString(text)) }));
 
         let content = match self {
             Self::Leaf(Leaf { chain, key }) => {
@@ -123,19 +123,17 @@ impl SecretContent {
                 } else {
                     "PRIVATE KEY"
                 };
-                secret::Type::TlsCertificate(TlsCertificate {
+                secret::Type::TlsCertificate(message!(TlsCertificate {
                     certificate_chain: source(chain.iter().map(|der| pem::encode("CERTIFICATE", der)).collect()),
                     private_key: source(pem::encode(label, key.secret_der())),
-                    ..TlsCertificate::default()
-                })
+                }))
             }
-            Self::Roots(roots) => secret::Type::ValidationContext(CertificateValidationContext {
+            Self::Roots(roots) => secret::Type::ValidationContext(message!(CertificateValidationContext {
                 trusted_ca: source(roots.bundle.to_pem()),
-                ..CertificateValidationContext::default()
-            }),
+            })),
             Self::Files(_) => return None,
         };
-        Some(Secret { name, r#type: Some(content) })
+        Some(message!(Secret { name, r#type: Some(content) }))
     }
 
     pub(crate) fn read(secret: &Secret) -> Result<Self, Fault> {
@@ -153,9 +151,7 @@ impl SecretContent {
                 only!(context, reads[trusted_ca]);
                 Ok(Self::Files(SecretFiles::Roots(path)))
             }
-            Some(secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_)) | None => {
-                Err("a secret of this type is not supported".to_owned())
-            }
+            Some(_) | None => Err("a secret of this type is not supported".to_owned()),
         }
     }
 }
@@ -244,8 +240,6 @@ fn bytes(source: Option<&DataSource>) -> Result<&[u8], Fault> {
     match source.and_then(|source| source.specifier.as_ref()) {
         Some(Specifier::InlineString(text)) => Ok(text.as_bytes()),
         Some(Specifier::InlineBytes(bytes)) => Ok(bytes),
-        Some(Specifier::Filename(_) | Specifier::EnvironmentVariable(_)) | None => {
-            Err("a certificate or key has to be inline in the secret".to_owned())
-        }
+        Some(_) | None => Err("a certificate or key has to be inline in the secret".to_owned()),
     }
 }

@@ -158,7 +158,7 @@ pub(super) fn suites(wire: &TlsParameters) -> Result<Vec<CipherSuite>, Fault> {
 fn config(socket: &TransportSocket) -> Result<&weft_proto::Any, Fault> {
     match &socket.config_type {
         Some(transport_socket::ConfigType::TypedConfig(config)) => Ok(config),
-        None => Err("the transport socket has no typed_config".to_owned()),
+        Some(_) | None => Err("the transport socket has no typed_config".to_owned()),
     }
 }
 
@@ -169,17 +169,17 @@ fn name(secret: Option<&SdsSecretConfig>) -> Result<String, Fault> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weft_proto::message;
 
     #[test]
     fn versions_and_names_select_the_cipher_suites() {
         use TlsProtocol::{TlSv11, TlSv12, TlSv13, TlsAuto};
         let read = |min: TlsProtocol, max: TlsProtocol, names: &[&str]| {
-            suites(&TlsParameters {
+            suites(&message!(TlsParameters {
                 tls_minimum_protocol_version: min.into(),
                 tls_maximum_protocol_version: max.into(),
                 cipher_suites: names.iter().map(|name| (*name).to_owned()).collect(),
-                ..TlsParameters::default()
-            })
+            }))
         };
         let (name, suite) = TLS_12[1];
         assert_eq!(read(TlSv13, TlSv13, &[name]), Ok(TLS_13.to_vec()));
@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(read(TlsAuto, TlsAuto, &[]).map(|all| all.len()), Ok(9));
         assert_eq!(read(TlSv12, TlSv12, &["AES128-SHA"]), Err("the cipher suite AES128-SHA is not supported".into()));
         assert!(read(TlSv11, TlSv11, &[]).is_err());
-        let curves = TlsParameters { ecdh_curves: vec!["P-384".to_owned()], ..TlsParameters::default() };
+        let curves = message!(TlsParameters { ecdh_curves: vec!["P-384".to_owned()] });
         assert_eq!(suites(&curves), Err("ecdh_curves is not supported".to_owned()));
     }
 }

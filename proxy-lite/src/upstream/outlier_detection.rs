@@ -289,18 +289,17 @@ fn millis(duration: Duration) -> u64 {
 mod tests {
     use weft_proto::envoy::cluster::{Cluster, OutlierDetection};
     use weft_proto::google::protobuf;
+    use weft_proto::message;
 
     use super::*;
     use crate::config;
 
     /// Envoy's default settings, but any share of the endpoints may be ejected.
     fn settings() -> Outliers {
-        let wire = OutlierDetection {
-            max_ejection_percent: Some(protobuf::UInt32Value { value: 100 }),
-            ..OutlierDetection::default()
-        };
+        let wire =
+            message!(OutlierDetection { max_ejection_percent: Some(message!(protobuf::UInt32Value { value: 100 })) });
         let load_assignment = Some(weft_proto::envoy::endpoint::ClusterLoadAssignment::default());
-        let wire = Cluster { outlier_detection: Some(wire), load_assignment, ..Cluster::default() };
+        let wire = message!(Cluster { outlier_detection: Some(wire), load_assignment });
         config::Cluster::read(&wire).unwrap().outliers.unwrap()
     }
 

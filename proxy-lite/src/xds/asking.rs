@@ -10,6 +10,7 @@ use weft_names::on_demand::{self, METADATA};
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use weft_proto::google::protobuf::{Value, value};
+use weft_proto::message;
 
 use super::session::{Received, Session};
 use crate::config::Kind;
@@ -34,7 +35,7 @@ impl Asking {
     pub(crate) fn begin(demand: &Arc<Demand>, session: &Session, node: &mut Node) -> Self {
         session.resources.destinations.addresses().for_each(|address| drop(demand.connect(address)));
         let asked = demand.addresses();
-        let list = Value { kind: Some(value::Kind::StringValue(on_demand::list(&asked))) };
+        let list = message!(Value { kind: Some(value::Kind::StringValue(on_demand::list(&asked))) });
         node.metadata.get_or_insert_default().fields.insert(METADATA.to_owned(), list);
         Self { demand: Arc::clone(demand), asked, kept: BTreeSet::new(), swept: Instant::now() }
     }
@@ -53,12 +54,11 @@ impl Asking {
             }
             let before = std::mem::replace(&mut self.asked, self.demand.addresses());
             if before != self.asked {
-                return DeltaDiscoveryRequest {
+                return message!(DeltaDiscoveryRequest {
                     type_url: Kind::Listener.type_url(),
                     resource_names_subscribe: self.asked.difference(&before).map(on_demand::resource).collect(),
                     resource_names_unsubscribe: before.difference(&self.asked).map(on_demand::resource).collect(),
-                    ..DeltaDiscoveryRequest::default()
-                };
+                });
             }
         }
     }

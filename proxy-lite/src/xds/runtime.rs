@@ -6,6 +6,7 @@ use weft_proto::Name as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 
 use crate::access_log::agent::Taps;
 use crate::decode::unpack;
@@ -15,7 +16,7 @@ const TAP: &str = "weft.tap";
 
 pub(crate) fn subscription() -> DeltaDiscoveryRequest {
     let resource_names_subscribe = vec![LAYER.to_owned()];
-    DeltaDiscoveryRequest { type_url: Runtime::type_url(), resource_names_subscribe, ..Default::default() }
+    message!(DeltaDiscoveryRequest { type_url: Runtime::type_url(), resource_names_subscribe })
 }
 
 /// The requests to tap, and the acknowledgement of the response; `None`: the response has another type.
@@ -40,5 +41,5 @@ pub(crate) fn read_tap(response: &DeltaDiscoveryResponse) -> Option<(Taps, Delta
 
     let type_url = response.type_url.clone();
     let response_nonce = response.nonce.clone();
-    Some((taps, DeltaDiscoveryRequest { type_url, response_nonce, ..Default::default() }))
+    Some((taps, message!(DeltaDiscoveryRequest { type_url, response_nonce })))
 }

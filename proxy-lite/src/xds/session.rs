@@ -9,6 +9,7 @@ use weft_proto::Any;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource as WireResource};
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 
 use crate::config::{Kind, Resources};
 
@@ -71,13 +72,12 @@ impl Session {
             if names.is_empty() && !kind.is_wildcard() {
                 continue;
             }
-            first.push(DeltaDiscoveryRequest {
+            first.push(message!(DeltaDiscoveryRequest {
                 node: node.take(),
                 type_url: kind.type_url(),
                 resource_names_subscribe: names.iter().cloned().collect(),
                 initial_resource_versions: self.versions(kind),
-                ..DeltaDiscoveryRequest::default()
-            });
+            }));
             self.subscribed.insert(kind, names);
         }
         first
@@ -97,16 +97,12 @@ impl Session {
     pub(crate) fn messages(&self, kind: Kind) -> DeltaDiscoveryResponse {
         let copies = self.copies.get(&kind).into_iter().flatten();
         let resource = |(name, copy): (&String, &Copy)| {
-            let any = Any { type_url: kind.type_url(), value: copy.message.as_ref()?.to_vec() };
+            let any = message!(Any { type_url: kind.type_url(), value: copy.message.as_ref()?.to_vec() });
             let name = name.clone();
             let version = copy.version.clone();
-            Some(WireResource { name, version, resource: Some(any), ..WireResource::default() })
+            Some(message!(WireResource { name, version, resource: Some(any) }))
         };
-        DeltaDiscoveryResponse {
-            type_url: kind.type_url(),
-            resources: copies.filter_map(resource).collect(),
-            ..DeltaDiscoveryResponse::default()
-        }
+        message!(DeltaDiscoveryResponse { type_url: kind.type_url(), resources: copies.filter_map(resource).collect() })
     }
 
     /// Forgets a resource, so that the control plane sends it again.
@@ -183,18 +179,17 @@ impl Session {
         let listener_faults = unserved.iter().filter(|(name, _)| is_listener && received.names.contains(*name));
         let listener_faults = listener_faults.map(|(name, fault)| format!("{name}: {fault}"));
         let faults: Vec<_> = received.faults.iter().cloned().chain(listener_faults).collect();
-        let refused = Status { code: REFUSED, message: faults.join("; "), ..Status::default() };
-        DeltaDiscoveryRequest {
+        let refused = message!(Status { code: REFUSED, message: faults.join("; ") });
+        message!(DeltaDiscoveryRequest {
             type_url: received.type_url,
             response_nonce: received.nonce,
             error_detail: (!faults.is_empty()).then_some(refused),
-            ..DeltaDiscoveryRequest::default()
-        }
+        })
     }
 
     /// Subscribes again to resources that the proxy has already received, so that the control plane sends them again.
     pub(crate) fn resubscribe(kind: Kind, names: Vec<String>) -> DeltaDiscoveryRequest {
-        DeltaDiscoveryRequest { type_url: kind.type_url(), resource_names_subscribe: names, ..Default::default() }
+        message!(DeltaDiscoveryRequest { type_url: kind.type_url(), resource_names_subscribe: names })
     }
 
     /// Subscribes to the resources that other resources refer to, and cancels subscriptions to those that nothing
@@ -213,12 +208,11 @@ impl Session {
                 self.copies.entry(kind).or_default().remove(name);
                 self.changed.insert(kind);
             }
-            requests.push(DeltaDiscoveryRequest {
+            requests.push(message!(DeltaDiscoveryRequest {
                 type_url: kind.type_url(),
                 resource_names_subscribe: wanted.difference(subscribed).cloned().collect(),
                 resource_names_unsubscribe: dropped,
-                ..DeltaDiscoveryRequest::default()
-            });
+            }));
             *subscribed = wanted;
         }
         requests
@@ -236,24 +230,21 @@ mod tests {
 
     fn clusters(names: &[&str], discovery: DiscoveryType) -> DeltaDiscoveryResponse {
         let resources = names.iter().map(|name| {
-            let cluster = Cluster {
+            let cluster = message!(Cluster {
                 name: (*name).to_owned(),
                 cluster_discovery_type: Some(ClusterDiscoveryType::Type(discovery.into())),
-                ..Cluster::default()
-            };
-            Wire {
+            });
+            message!(Wire {
                 name: (*name).to_owned(),
                 version: "1".to_owned(),
                 resource: Some(weft_proto::any(&cluster)),
-                ..Wire::default()
-            }
+            })
         });
-        DeltaDiscoveryResponse {
+        message!(DeltaDiscoveryResponse {
             type_url: Kind::Cluster.type_url(),
             nonce: "7".to_owned(),
             resources: resources.collect(),
-            ..DeltaDiscoveryResponse::default()
-        }
+        })
     }
 
     #[test]
@@ -266,8 +257,10 @@ mod tests {
         let subscribed = session.update_subscriptions();
         assert_eq!(subscribed[0].resource_names_subscribe, ["a", "b"]);
         assert_eq!(session.update_subscriptions(), []);
-        let gone =
-            DeltaDiscoveryResponse { removed_resources: vec!["a".to_owned()], ..clusters(&[], DiscoveryType::Eds) };
+        let gone = message!(DeltaDiscoveryResponse {
+            removed_resources: vec!["a".to_owned()],
+            ..clusters(&[], DiscoveryType::Eds)
+        });
         session.receive(gone);
         assert_eq!(session.update_subscriptions()[0].resource_names_unsubscribe, ["a"]);
         let again = session.begin(&Node::default());

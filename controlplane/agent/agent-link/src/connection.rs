@@ -511,9 +511,12 @@ mod tests {
     use crate::introduction::Introduction;
 
     fn servers(address: String) -> Servers {
-        let client = ClientConfig::builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let client = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
+        let client = client.unwrap().with_root_certificates(RootCertStore::empty()).with_no_client_auth();
         let no_certificates = Arc::new(ResolvesServerCertUsingSni::new());
-        let server = Arc::new(ServerConfig::builder().with_no_client_auth().with_cert_resolver(no_certificates));
+        let server = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+        let server = Arc::new(server.unwrap().with_no_client_auth().with_cert_resolver(no_certificates));
         let tls = Tls {
             client: Arc::new(client),
             agents: Arc::clone(&server),

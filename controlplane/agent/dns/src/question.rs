@@ -117,7 +117,7 @@ fn normalize_suffix(mut labels: Vec<&str>, prefer_namespace: bool) -> Vec<&str> 
         _ => {
             // Move `PEER.peer` to the end.
             let suffix = &mut labels[at + 1..];
-            if let Some(pair) = suffix.chunks_exact(2).position(|pair| is(pair[1], "peer")) {
+            if let Some(pair) = suffix.as_chunks::<2>().0.iter().position(|pair| is(pair[1], "peer")) {
                 suffix[2 * pair..].rotate_left(2);
             }
         }

@@ -38,13 +38,14 @@ pub(crate) fn ptr(name: &Name, target: Name) -> Record {
     Record::from_rdata(name.clone(), 0, RData::PTR(PTR(target)))
 }
 
-/// A TXT record with node metadata: `key=value`, or only the value for keys that start with `rfc1035-`.
-pub(crate) fn txt(name: &Name, ttl: u32, key: &str, value: &str) -> Record {
+/// A TXT record with node metadata: `key=value`, or only the value for keys that start with `rfc1035-`. `None` if
+/// the text exceeds the 64 KiB of a record.
+pub(crate) fn txt(name: &Name, ttl: u32, key: &str, value: &str) -> Option<Record> {
     let text =
         if key.to_ascii_lowercase().starts_with("rfc1035-") { value.to_owned() } else { format!("{key}={value}") };
     // A character string in a TXT record holds at most 255 bytes (RFC 1035, 3.3).
-    let pieces = text.as_bytes().chunks(255).collect();
-    Record::from_rdata(name.clone(), ttl, RData::TXT(TXT::from_bytes(pieces)))
+    let pieces = TXT::try_new(text.as_bytes().chunks(255)).ok()?;
+    Some(Record::from_rdata(name.clone(), ttl, RData::TXT(pieces)))
 }
 
 /// The SOA record of weft's domain. As in Consul, `serial` is the Unix time in seconds.

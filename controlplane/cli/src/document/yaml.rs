@@ -30,9 +30,10 @@ struct Reader<'a> {
 
 impl Reader<'_> {
     /// The next value; `None` at the end of its list, of its mapping or of the text.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the events are not exhaustive")]
     fn node(&mut self, depth: usize) -> Result<Option<Document>, HclError> {
         while let Some(next) = self.parser.next() {
-            let (event, span) = next.map_err(|error| fault(place(error.marker()), error.info()))?;
+            let (event, span) = next.map_err(|error| fault(place(error.marker()), &error.info()))?;
             let at = place(&span.start);
             let anchor = event.anchor_id();
             let is_tagged = event.tag().is_some();
@@ -45,24 +46,26 @@ impl Reader<'_> {
             }
 
             let document = match event {
-                Event::Nothing
-                | Event::StreamStart
-                | Event::DocumentStart(..)
-                | Event::DocumentEnd
-                | Event::Comment(..) => continue,
-                Event::StreamEnd | Event::SequenceEnd | Event::MappingEnd => break,
-                Event::Scalar(text, style, ..) => {
-                    let typed = if style == ScalarStyle::Plain && !is_tagged { typed(&text) } else { None };
+                Event::StreamStart { .. }
+                | Event::DocumentStart { .. }
+                | Event::DocumentEnd { .. }
+                | Event::Comment { .. } => continue,
+                Event::StreamEnd { .. } | Event::SequenceEnd { .. } | Event::MappingEnd { .. } => break,
+                Event::Scalar { value: text, style, .. } => {
+                    let is_plain = matches!(style, ScalarStyle::Plain { .. });
+                    let typed = if is_plain && !is_tagged { typed(&text) } else { None };
                     Document { value: typed.unwrap_or_else(|| text.into()), places: Places::new(at) }
                 }
-                Event::SequenceStart(..) => self.list(at, depth + 1)?,
-                Event::MappingStart(..) => self.mapping(at, depth + 1)?,
-                Event::Alias(id) => {
+                Event::SequenceStart { .. } => self.list(at, depth + 1)?,
+                Event::MappingStart { .. } => self.mapping(at, depth + 1)?,
+                Event::Alias { anchor_id: id, .. } => {
                     let copy =
                         self.anchors.get(&id).cloned().ok_or_else(|| fault(at, "an alias is inside its anchor"))?;
                     self.count_copy(&copy.value, at, depth)?;
                     copy
                 }
+                // The parser has further events for modes that are not in use.
+                _ => return Err(fault(at, "this YAML construct is not supported")),
             };
 
             // Keep a copy for later aliases.

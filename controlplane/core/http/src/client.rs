@@ -16,7 +16,6 @@ pub fn http2_client() -> Builder<TokioExecutor> {
 }
 
 /// Begins HTTP/2, and returns the sender of requests and the task that runs the connection. `peer` is for the log.
-#[must_use]
 pub fn connect_http2(
     builder: Builder<TokioExecutor>,
     stream: Stream,

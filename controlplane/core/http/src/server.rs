@@ -54,7 +54,6 @@ impl<'a> Stop<'a> {
 }
 
 /// Serves one connection until it ends.
-#[must_use]
 pub fn serve_connection<'a>(
     builder: &'a Builder,
     stream: Stream,

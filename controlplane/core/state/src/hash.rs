@@ -1,5 +1,6 @@
 //! The hash of the replicated state. Servers that have applied the same log entries have equal hashes.
 
+use digest_io::IoWrapper;
 use sha2::{Digest, Sha256};
 use weft_codec::msgpack;
 use weft_model::mutant::{self, Mutant};
@@ -19,9 +20,9 @@ impl State {
             false => self.requests.without_messages(),
         };
         let state = Self { requests, ..self.clone() };
-        let mut hasher = Sha256::new();
+        let mut hasher = IoWrapper(Sha256::new());
         // Serializing plain data into a hash cannot fail.
         msgpack::write(&mut hasher, &state).expect("a state is plain data");
-        hasher.finalize().into()
+        hasher.0.finalize().into()
     }
 }

@@ -54,7 +54,7 @@ impl Authority {
         let mut params = params(common_name, &[], AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         Ok(Issued::new(&params.self_signed(&key).map_err(failed)?, &key))
     }
 
@@ -66,7 +66,7 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         Ok(Issued::new(&params.signed_by(&key, &issuer).map_err(failed)?, &key))
     }
 
@@ -158,7 +158,9 @@ mod tests {
         assert!(authority().is_due(certificate, &names));
         assert!(own.is_due("no certificate", &names));
         let issuer = Issuer::from_ca_cert_pem(&own.certificate, KeyPair::from_pem(own.key.reveal()).unwrap()).unwrap();
-        let old = params("old", &names, RENEWAL_DAYS - 1).unwrap().signed_by(&KeyPair::generate().unwrap(), &issuer);
+        let old = params("old", &names, RENEWAL_DAYS - 1)
+            .unwrap()
+            .signed_by(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &issuer);
         assert!(own.is_due(&old.unwrap().pem(), &names));
     }
 }

@@ -77,7 +77,7 @@ fn certificates() -> Certificates {
         object(&json!({"data": {"tls.crt": chain, "tls.key": key, "ca.crt": chain}}).to_string())
     };
     let valid = secret(&signing_key.serialize_pem());
-    let other_key = secret(&rcgen::KeyPair::generate().unwrap().serialize_pem());
+    let other_key = secret(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem());
     let saved = format!("\u{feff}{}", cert.pem().replace('\n', "\r\n"));
     let authority = crate::kubernetes::Object { data: [("ca.crt".to_owned(), saved)].into(), ..Default::default() };
 

@@ -164,7 +164,7 @@ impl<Spec, Status> Object<Spec, Status> {
     }
 
     /// Sorts objects from the oldest to the newest. Of two objects that claim the same thing, the first one wins.
-    pub(crate) fn age(&self) -> (Option<jiff::Timestamp>, Key) {
+    pub(crate) fn age(&self) -> (Option<k8s_openapi::jiff::Timestamp>, Key) {
         (self.metadata.creation_timestamp.as_ref().map(|time| time.0), self.key())
     }
 

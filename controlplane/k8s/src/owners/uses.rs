@@ -73,7 +73,7 @@ pub(super) struct Use {
     pub(super) subject: Subject,
     /// Whether the object is an instance of the service.
     pub(super) runs: bool,
-    since: Option<jiff::Timestamp>,
+    since: Option<k8s_openapi::jiff::Timestamp>,
 }
 
 impl Use {

@@ -117,7 +117,9 @@ fn acceptor(context: &Context) -> Result<TlsAcceptor, Error> {
     let config = || -> Result<_, Box<dyn std::error::Error>> {
         let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes())?;
         let key = PrivateKeyDer::from_pem_slice(issued.key.reveal().as_bytes())?;
-        Ok(ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key)?)
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+        Ok(config.with_no_client_auth().with_single_cert(vec![certificate], key)?)
     };
     let mut config =
         config().map_err(|error| Error::Invalid(format!("cannot use the certificate: {}", with_causes(&*error))))?;

@@ -153,7 +153,7 @@ spec:
           path: token
 instances:
 - Service: web
-  Address: 10.1.0.1
+  Address: "10.1.0.1"
   Tags: []
   Meta:
     k8s-namespace: shop
@@ -164,7 +164,7 @@ instances:
   Port: 0
   ID: shop.a
 - Service: web-sidecar-proxy
-  Address: 10.1.0.1
+  Address: "10.1.0.1"
   Tags:
   - k8s_dc1
   - k8s__ec205b9b21372e078fd4
@@ -180,7 +180,7 @@ instances:
   Proxy:
     DestinationServiceName: web
     DestinationServiceID: shop.a
-    LocalServiceAddress: 127.0.0.1
+    LocalServiceAddress: "127.0.0.1"
     LocalServicePort: 19999
     Mode: direct
     TransparentProxy:

@@ -137,7 +137,7 @@ spec:
           path: token
 instances:
 - Service: mesh-gateway
-  Address: 10.1.0.1
+  Address: "10.1.0.1"
   Tags: []
   Meta:
     k8s-namespace: shop
@@ -149,6 +149,6 @@ instances:
   Port: 8443
   TaggedAddresses:
     wan:
-      Address: 10.0.0.1
+      Address: "10.0.0.1"
       Port: 443
   ID: shop.a_proxy

@@ -169,7 +169,7 @@ spec:
           path: token
 instances:
 - Service: edge
-  Address: 10.1.0.1
+  Address: "10.1.0.1"
   Tags: []
   Meta:
     k8s-namespace: shop

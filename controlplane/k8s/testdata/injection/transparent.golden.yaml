@@ -231,15 +231,15 @@ spec:
   - name: migrate
     env:
     - name: DB_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: DB_CONNECT_SERVICE_PORT
       value: "5432"
     - name: CACHE_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: CACHE_CONNECT_SERVICE_PORT
       value: "6379"
     - name: API_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: API_CONNECT_SERVICE_PORT
       value: "5001"
   containers:
@@ -265,15 +265,15 @@ spec:
         scheme: HTTPS
     env:
     - name: DB_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: DB_CONNECT_SERVICE_PORT
       value: "5432"
     - name: CACHE_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: CACHE_CONNECT_SERVICE_PORT
       value: "6379"
     - name: API_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: API_CONNECT_SERVICE_PORT
       value: "5001"
   - name: worker
@@ -286,15 +286,15 @@ spec:
         - ready
     env:
     - name: DB_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: DB_CONNECT_SERVICE_PORT
       value: "5432"
     - name: CACHE_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: CACHE_CONNECT_SERVICE_PORT
       value: "6379"
     - name: API_CONNECT_SERVICE_HOST
-      value: 127.0.0.1
+      value: "127.0.0.1"
     - name: API_CONNECT_SERVICE_PORT
       value: "5001"
   volumes:
@@ -310,7 +310,7 @@ spec:
           path: token
 instances:
 - Service: web
-  Address: 10.1.0.1
+  Address: "10.1.0.1"
   Tags:
   - a,b
   - c
@@ -330,7 +330,7 @@ instances:
     Default: false
   ID: shop.a
 - Service: web-sidecar-proxy
-  Address: 10.1.0.1
+  Address: "10.1.0.1"
   Tags:
   - a,b
   - c
@@ -360,7 +360,7 @@ instances:
   Proxy:
     DestinationServiceName: web
     DestinationServiceID: shop.a
-    LocalServiceAddress: 127.0.0.1
+    LocalServiceAddress: "127.0.0.1"
     LocalServicePort: 8080
     Mode: transparent
     TransparentProxy:

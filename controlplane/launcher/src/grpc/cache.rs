@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use weft_client::failure::{Context, Failure};
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+use weft_proto::message;
 use weft_xds::resources::proxyless::Summary;
 use weft_xds::resources::{LEAF, ROOTS};
 use weft_xds::set::ResourceType::{
@@ -74,8 +75,7 @@ impl Cache {
             return None;
         }
 
-        let mut request =
-            DeltaDiscoveryRequest { type_url: resource_type.kind().type_url.to_owned(), ..Default::default() };
+        let mut request = message!(DeltaDiscoveryRequest { type_url: resource_type.kind().type_url.to_owned() });
         if let Some(subscribed) = &self.subscribed[resource_type] {
             request.resource_names_subscribe = wanted.difference(subscribed).cloned().collect();
             request.resource_names_unsubscribe = subscribed.difference(&wanted).cloned().collect();

@@ -15,6 +15,7 @@ use weft_client::failure::{Context, Failure};
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 use weft_proxy_lite::ControlPlane;
 use weft_xds::resources::proxyless::Summary;
 use weft_xds::set::ResourceType;
@@ -218,12 +219,11 @@ impl Relay {
                 sleep(APPLY).await;
             }
 
-            DeltaDiscoveryRequest {
+            message!(DeltaDiscoveryRequest {
                 type_url: resource_type.kind().type_url.to_owned(),
                 response_nonce,
                 error_detail: reason_for_nack(&programs, resource_type, is_cut_pending),
-                ..DeltaDiscoveryRequest::default()
-            }
+            })
         }
     }
 
@@ -265,5 +265,5 @@ fn reason_for_nack(programs: &Programs, resource_type: ResourceType, is_cut_pend
         None if is_cut_pending => CANNOT_CUT.to_owned(),
         None => return None,
     };
-    Some(Status { code: tonic::Code::InvalidArgument.into(), message, ..Status::default() })
+    Some(message!(Status { code: tonic::Code::InvalidArgument.into(), message }))
 }

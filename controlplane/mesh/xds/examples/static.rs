@@ -34,6 +34,7 @@ use weft_proto::envoy::route::{
     Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost, route, route_action, route_match,
 };
 use weft_proto::google::protobuf::{Any, Duration as WireDuration};
+use weft_proto::message;
 use weft_xds::StaticSource;
 use weft_xds::ads::{Ads, Config};
 use weft_xds::ledger::Ledger;
@@ -105,150 +106,126 @@ fn resources(dir: &Path) -> ResourceSet {
 }
 
 fn ads() -> ConfigSource {
-    ConfigSource {
+    message!(ConfigSource {
         config_source_specifier: Some(config_source::ConfigSourceSpecifier::Ads(AggregatedConfigSource::default())),
         resource_api_version: 2,
-        ..ConfigSource::default()
-    }
+    })
 }
 
 fn cluster(name: &str, timeout_ms: u32) -> Cluster {
     let eds = cluster::DiscoveryType::Eds.into();
-    Cluster {
+    message!(Cluster {
         name: name.to_owned(),
         cluster_discovery_type: Some(cluster::ClusterDiscoveryType::Type(eds)),
-        eds_cluster_config: Some(cluster::EdsClusterConfig {
-            eds_config: Some(ads()),
-            ..cluster::EdsClusterConfig::default()
-        }),
-        connect_timeout: Some(WireDuration {
+        eds_cluster_config: Some(message!(cluster::EdsClusterConfig { eds_config: Some(ads()) })),
+        connect_timeout: Some(message!(WireDuration {
             seconds: i64::from(timeout_ms / 1000),
             nanos: (timeout_ms % 1000) as i32 * 1_000_000,
-        }),
-        ..Cluster::default()
-    }
-}
-
-fn address(port: u32) -> Option<Address> {
-    Some(Address {
-        address: Some(address::Address::SocketAddress(SocketAddress {
-            address: "127.0.0.1".to_owned(),
-            port_specifier: Some(socket_address::PortSpecifier::PortValue(port)),
-            ..SocketAddress::default()
         })),
     })
 }
 
+fn address(port: u32) -> Option<Address> {
+    Some(message!(Address {
+        address: Some(address::Address::SocketAddress(message!(SocketAddress {
+            address: "127.0.0.1".to_owned(),
+            port_specifier: Some(socket_address::PortSpecifier::PortValue(port)),
+        }))),
+    }))
+}
+
 fn endpoints(cluster: &str, port: u32) -> ClusterLoadAssignment {
-    let endpoint = lb_endpoint::HostIdentifier::Endpoint(Endpoint { address: address(port), ..Endpoint::default() });
-    ClusterLoadAssignment {
+    let endpoint = lb_endpoint::HostIdentifier::Endpoint(message!(Endpoint { address: address(port) }));
+    message!(ClusterLoadAssignment {
         cluster_name: cluster.to_owned(),
-        endpoints: vec![LocalityLbEndpoints {
-            lb_endpoints: vec![LbEndpoint { host_identifier: Some(endpoint), ..LbEndpoint::default() }],
-            ..LocalityLbEndpoints::default()
-        }],
-        ..ClusterLoadAssignment::default()
-    }
+        endpoints: vec![message!(LocalityLbEndpoints {
+            lb_endpoints: vec![message!(LbEndpoint { host_identifier: Some(endpoint) })],
+        })],
+    })
 }
 
 fn listener(name: &str, port: u32, (kind, config): (&str, Any), tls: Option<Any>) -> Listener {
-    Listener {
+    message!(Listener {
         name: name.to_owned(),
         address: address(port),
-        filter_chains: vec![FilterChain {
-            filters: vec![Filter { name: kind.to_owned(), config_type: Some(filter::ConfigType::TypedConfig(config)) }],
-            transport_socket: tls.map(|config| TransportSocket {
+        filter_chains: vec![message!(FilterChain {
+            filters: vec![message!(Filter {
+                name: kind.to_owned(),
+                config_type: Some(filter::ConfigType::TypedConfig(config)),
+            })],
+            transport_socket: tls.map(|config| message!(TransportSocket {
                 name: "envoy.transport_sockets.tls".to_owned(),
                 config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
-            }),
-            ..FilterChain::default()
-        }],
-        ..Listener::default()
-    }
+            })),
+        })],
+    })
 }
 
 fn http() -> (&'static str, Any) {
-    let config = HttpConnectionManager {
+    let config = message!(HttpConnectionManager {
         stat_prefix: "plain".to_owned(),
-        route_specifier: Some(RouteSpecifier::Rds(Rds {
+        route_specifier: Some(RouteSpecifier::Rds(message!(Rds {
             config_source: Some(ads()),
             route_config_name: "routes".to_owned(),
-        })),
-        http_filters: vec![HttpFilter {
+        }))),
+        http_filters: vec![message!(HttpFilter {
             name: "router".to_owned(),
             config_type: Some(http_filter::ConfigType::TypedConfig(any(&Router::default()))),
-            ..HttpFilter::default()
-        }],
-        ..HttpConnectionManager::default()
-    };
+        })],
+    });
     ("envoy.filters.network.http_connection_manager", any(&config))
 }
 
 fn tcp() -> (&'static str, Any) {
-    let config = TcpProxy {
+    let config = message!(TcpProxy {
         stat_prefix: "tls".to_owned(),
         cluster_specifier: Some(tcp_proxy::ClusterSpecifier::Cluster("api".to_owned())),
-        ..TcpProxy::default()
-    };
+    });
     ("envoy.filters.network.tcp_proxy", any(&config))
 }
 
 fn tls() -> Any {
-    any(&DownstreamTlsContext {
-        common_tls_context: Some(CommonTlsContext {
-            tls_certificate_sds_secret_configs: vec![SdsSecretConfig {
+    any(&message!(DownstreamTlsContext {
+        common_tls_context: Some(message!(CommonTlsContext {
+            tls_certificate_sds_secret_configs: vec![message!(SdsSecretConfig {
                 name: "leaf".to_owned(),
                 sds_config: Some(ads()),
-            }],
-            ..CommonTlsContext::default()
-        }),
-        ..DownstreamTlsContext::default()
-    })
+            })],
+        })),
+    }))
 }
 
 fn routes(header: &str) -> RouteConfiguration {
-    let action = RouteAction {
-        cluster_specifier: Some(route_action::ClusterSpecifier::Cluster("api".to_owned())),
-        ..RouteAction::default()
-    };
-    RouteConfiguration {
+    let action =
+        message!(RouteAction { cluster_specifier: Some(route_action::ClusterSpecifier::Cluster("api".to_owned())) });
+    message!(RouteConfiguration {
         name: "routes".to_owned(),
-        virtual_hosts: vec![VirtualHost {
+        virtual_hosts: vec![message!(VirtualHost {
             name: "all".to_owned(),
             domains: vec!["*".to_owned()],
-            routes: vec![Route {
-                r#match: Some(RouteMatch {
+            routes: vec![message!(Route {
+                r#match: Some(message!(RouteMatch {
                     path_specifier: Some(route_match::PathSpecifier::Prefix("/".to_owned())),
-                    ..RouteMatch::default()
-                }),
+                })),
                 action: Some(route::Action::Route(action)),
-                ..Route::default()
-            }],
-            ..VirtualHost::default()
-        }],
-        response_headers_to_add: vec![HeaderValueOption {
-            header: Some(HeaderValue {
-                key: "x-static".to_owned(),
-                value: header.to_owned(),
-                ..HeaderValue::default()
-            }),
-            ..HeaderValueOption::default()
-        }],
-        ..RouteConfiguration::default()
-    }
+            })],
+        })],
+        response_headers_to_add: vec![message!(HeaderValueOption {
+            header: Some(message!(HeaderValue { key: "x-static".to_owned(), value: header.to_owned() })),
+        })],
+    })
 }
 
 fn leaf(dir: &Path) -> Secret {
     let file = |name: &str| {
         let text = std::fs::read_to_string(dir.join(name)).unwrap_or_default();
-        Some(DataSource { specifier: Some(data_source::Specifier::InlineString(text)), ..DataSource::default() })
+        Some(message!(DataSource { specifier: Some(data_source::Specifier::InlineString(text)) }))
     };
-    Secret {
+    message!(Secret {
         name: "leaf".to_owned(),
-        r#type: Some(secret::Type::TlsCertificate(TlsCertificate {
+        r#type: Some(secret::Type::TlsCertificate(message!(TlsCertificate {
             certificate_chain: file("leaf.pem"),
             private_key: file("leaf.key"),
-            ..TlsCertificate::default()
-        })),
-    }
+        }))),
+    })
 }

@@ -153,7 +153,7 @@ async fn agent_tokens_are_reloaded() {
 }
 
 fn issue(dir: &std::path::Path) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = CertificateParams::new(vec!["localhost".to_owned()]).unwrap().self_signed(&key).unwrap();
     fs::write(dir.join("agent.pem"), certificate.pem()).unwrap();
     fs::write(dir.join("agent-key.pem"), key.serialize_pem()).unwrap();

@@ -1,7 +1,5 @@
 //! The blocking query of a watch.
 
-use std::convert::Infallible;
-
 use axum::body::Body;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
@@ -21,7 +19,7 @@ pub(super) async fn run(query: &Query, router: &Router, index: u64) -> Result<(u
     }
     let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
 
-    let response = router.clone().oneshot(request).await.map_err(|never: Infallible| never.to_string())?;
+    let Ok(response) = router.clone().oneshot(request).await;
     let status = response.status();
     let new_index = response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
     let body = response.into_body().collect().await.map_err(|error| error.to_string())?.to_bytes();

@@ -16,6 +16,7 @@ use weft_proto::envoy::core::Node;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::listener::Listener;
+use weft_proto::message;
 use weft_server::Agent;
 
 const API: &str = "api.default.dc1.internal";
@@ -232,7 +233,7 @@ async fn a_proxy_that_changes_its_service_gets_a_new_leaf_or_must_request_one() 
     envoy.until::<Secret>(|secrets| secrets.get("leaf").is_some_and(|leaf| *leaf != before["leaf"])).await;
 
     register("built-in", 2, "web").await;
-    let node = Node { id: "built-in".into(), client_features: vec![OWN_KEY.into()], ..Node::default() };
+    let node = message!(Node { id: "built-in".into(), client_features: vec![OWN_KEY.into()] });
     let mut with_own_key = Stream::of_node(agent.addresses().grpc.unwrap(), node, &Default::default()).await;
     with_own_key.until::<Secret>(|secrets| secrets.contains_key("roots")).await;
     register("built-in", 2, "api").await;

@@ -9,6 +9,7 @@ use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::DeltaDiscoveryResponse;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::listener::Listener;
+use weft_proto::message;
 use weft_testkit::{AdsClient, Xds, grpc_channel};
 
 /// An ADS stream.
@@ -22,7 +23,7 @@ pub(crate) struct Client {
 impl Client {
     /// Connects as the proxy `id` and subscribes to all clusters and listeners.
     pub(crate) async fn open(address: SocketAddr, id: &str) -> Self {
-        let node = Node { id: id.into(), cluster: id.into(), ..Node::default() };
+        let node = message!(Node { id: id.into(), cluster: id.into() });
         let first = [Cluster::type_url(), Listener::type_url()].map(|type_url| AdsClient::subscription(&type_url, &[]));
         let ads = AdsClient::open(grpc_channel(address).await, Xds::Delta, Some(node), None, first.into()).await;
         Self { ads, resources: 0, bytes: 0 }

@@ -72,7 +72,7 @@ pub(super) async fn bad_agents(views: &Views) {
 
 /// Writes a certificate that is valid until the beginning of a year.
 fn write_certificate(cert: &Path, key: &Path, year: i32) {
-    let pair = KeyPair::generate().unwrap();
+    let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
     params.not_after = date_time_ymd(year, 1, 1);
     fs::write(key, pair.serialize_pem()).unwrap();

@@ -49,7 +49,7 @@ async fn trust_domain(server: &Server) -> String {
 /// Gives a cluster a root that no former one has signed. Returns the root, with which the test can sign too.
 async fn rotate(server: &Server) -> Issuer<'static, KeyPair> {
     let mut root = CertificateParams::default();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     root.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::DigitalSignature];
     root.not_after = rcgen::date_time_ymd(2200, 1, 1);
@@ -68,7 +68,7 @@ fn uri(text: &str) -> SanType {
 /// Whether a client with these names from this CA gets an answer of the application behind a public port.
 async fn gets_in(dir: &Path, port: u16, issuer: &Issuer<'_, KeyPair>, names: &[SanType]) -> bool {
     let mut leaf = CertificateParams::default();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     leaf.subject_alt_names = names.to_vec();
     leaf.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     let file = dir.join("client.pem");

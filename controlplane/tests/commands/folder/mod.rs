@@ -194,7 +194,7 @@ fn intentions(name: &str, action: &str) -> Value {
 }
 
 fn certificate() -> Value {
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = rcgen::CertificateParams::new(["shop.example".to_owned()]).unwrap().self_signed(&key).unwrap();
     json!({"Kind": "inline-certificate", "Name": "shop", "Certificate": certificate.pem(), "PrivateKey": key.serialize_pem()})
 }

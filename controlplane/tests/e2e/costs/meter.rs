@@ -43,7 +43,7 @@ impl Meter {
         let source = repository().join("controlplane/tests/e2e/costs/counters.c");
         let flags = "-O2 -Wall -Werror -fno-builtin -shared -fPIC -o counters.so".split(' ');
         assert!(Command::new("cc").args(flags).arg(source).current_dir(&folder).status().unwrap().success());
-        let weft = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples/counted");
+        let weft = weft_testkit::build_folder().join("examples/counted");
         assert!(weft.exists(), "{} is missing: `make test` builds it", weft.display());
         let binary = folder.join("weft");
         let weft = weft.display();

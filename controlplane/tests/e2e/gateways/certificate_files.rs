@@ -107,7 +107,7 @@ pub(super) async fn until_reported(agent: &Agent, wanted: &[(&str, &str)]) {
 }
 
 pub(super) fn issue_with(authority: &Authority, host: &str, change: impl Fn(&mut CertificateParams)) -> Identity {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::new([host.to_owned()]).unwrap();
     change(&mut params);
     Identity { chain: params.signed_by(&key, &authority.issuer).unwrap().pem(), key: key.serialize_pem() }

@@ -87,8 +87,7 @@ async fn an_ingress_gateway_exposes_services_by_port_and_host(proxy: ProxyKind, 
     agent.write_config(&entry("store.test")).await;
     verifying("store.test").expect("/", "", "shop GET /").await;
 
-    let rotation =
-        json!({ "Provider": "consul", "Config": { "PrivateKey": KeyPair::generate().unwrap().serialize_pem() } });
+    let rotation = json!({ "Provider": "consul", "Config": { "PrivateKey": KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem() } });
     agent.put("/v1/connect/ca/configuration", &rotation).await;
     until("the new root is active", 5 * SECOND, async || mesh_root(&agent).await != root).await;
     Client { port: secure, host: "store.test", ca: Some(&mesh_root(&agent).await) }.expect("/", "", "shop GET /").await;

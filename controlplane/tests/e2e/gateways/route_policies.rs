@@ -265,7 +265,7 @@ async fn an_application_learns_the_certificate_of_its_client(proxy: ProxyKind, _
     ];
 
     let authority = Authority::new();
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::OrganizationName, "Shop");

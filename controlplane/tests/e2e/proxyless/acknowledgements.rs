@@ -14,6 +14,7 @@ use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::aggregated_discovery_service_client::AggregatedDiscoveryServiceClient;
 use weft_proto::envoy::discovery::{DiscoveryRequest, DiscoveryResponse};
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 use weft_testkit::{Agent, SECOND, Scratch, free_port, until};
 use weft_xds::set::ResourceType;
 
@@ -35,12 +36,11 @@ impl Server {
         let text = |path| bootstrap.pointer(path).unwrap().as_str().unwrap().to_owned();
         let uri = percent_decode_str(&text("/xds_servers/0/server_uri")).decode_utf8_lossy().into_owned();
         let mut client = AggregatedDiscoveryServiceClient::connect(uri).await.unwrap();
-        let subscription = DiscoveryRequest {
-            node: Some(Node { id: text("/node/id"), ..Node::default() }),
+        let subscription = message!(DiscoveryRequest {
+            node: Some(message!(Node { id: text("/node/id") })),
             type_url: ResourceType::RouteConfiguration.kind().type_url.to_owned(),
             resource_names: vec![format!("public_listener:127.0.0.1:{port}")],
-            ..DiscoveryRequest::default()
-        };
+        });
         let (requests, sent) = unbounded();
         requests.unbounded_send(subscription.clone()).unwrap();
         Self { subscription, requests, responses: client.stream_aggregated_resources(sent).await.unwrap().into_inner() }
@@ -49,9 +49,9 @@ impl Server {
     /// Accepts the next response, or rejects it with `error`.
     async fn answer(&mut self, error: Option<&str>) {
         let response_nonce = self.responses.message().await.unwrap().unwrap().nonce;
-        let error_detail = error.map(|message| Status { message: message.to_owned(), ..Status::default() });
+        let error_detail = error.map(|message| message!(Status { message: message.to_owned() }));
         self.requests
-            .unbounded_send(DiscoveryRequest { response_nonce, error_detail, ..self.subscription.clone() })
+            .unbounded_send(message!(DiscoveryRequest { response_nonce, error_detail, ..self.subscription.clone() }))
             .unwrap();
     }
 }

@@ -86,7 +86,8 @@ async fn libraries_and_sidecars_call_each_other_through_a_root_rotation() {
     let rotations = async {
         for _ in 0..2 {
             let before: Vec<_> = all[..3].iter().map(|program| (program, mesh.leaf(program))).collect();
-            let config = json!({"PrivateKey": KeyPair::generate().unwrap().serialize_pem()});
+            let config =
+                json!({"PrivateKey": KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem()});
             mesh.put("/v1/connect/ca/configuration", json!({"Provider": "consul", "Config": config})).await;
             until("the leaves are new", 40 * SECOND, async || before.iter().all(|(it, leaf)| mesh.leaf(it) != *leaf))
                 .await;

@@ -118,7 +118,7 @@ impl Pair {
             };
             let response = connection.request(request.as_bytes()).await.unwrap();
             let (head, body) = response.split_once("\r\n\r\n").unwrap();
-            *open = Some(connection).filter(|_| !head.contains("connection: close"));
+            *open = (!head.contains("connection: close")).then_some(connection);
             outcomes.push((head[9..12].parse().unwrap(), serde_json::from_str(body).unwrap_or_default()));
         }
         outcomes.try_into().unwrap()

@@ -21,6 +21,7 @@ use weft_proto::envoy::discovery::{
 };
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::google::rpc;
+use weft_proto::message;
 
 /// The time limit for the start of a stream, and of [`AdsClient::response`].
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -58,7 +59,8 @@ impl AdsClient {
         first: Vec<DeltaDiscoveryRequest>,
     ) -> Self {
         let (requests, receiver) = mpsc::channel(16);
-        let first = first.into_iter().map(|request| (DeltaDiscoveryRequest { node: node.take(), ..request }, None));
+        let first =
+            first.into_iter().map(|request| (message!(DeltaDiscoveryRequest { node: node.take(), ..request }), None));
         let sent = futures::stream::iter(Vec::from_iter(first)).chain(ReceiverStream::new(receiver));
         let mut ads = AggregatedDiscoveryServiceClient::new(channel);
         let opened = async {
@@ -81,7 +83,7 @@ impl AdsClient {
     /// A request for resources of a type. Without names, it asks for all of them.
     pub fn subscription(type_url: &str, names: &[&str]) -> DeltaDiscoveryRequest {
         let resource_names_subscribe = names.iter().map(|name| (*name).to_owned()).collect();
-        DeltaDiscoveryRequest { type_url: type_url.to_owned(), resource_names_subscribe, ..Default::default() }
+        message!(DeltaDiscoveryRequest { type_url: type_url.to_owned(), resource_names_subscribe })
     }
 
     /// Sends a request. If the server has ended the stream, the next response has the reason.
@@ -94,12 +96,14 @@ impl AdsClient {
     }
 
     pub async fn nack(&mut self, response: &DeltaDiscoveryResponse, message: &str) {
-        let error_detail = Some(rpc::Status { code: 3, message: message.to_owned(), ..Default::default() });
-        self.send(DeltaDiscoveryRequest { error_detail, ..answer(response) }).await;
+        let error_detail = Some(message!(rpc::Status { code: 3, message: message.to_owned() }));
+        self.send(message!(DeltaDiscoveryRequest { error_detail, ..answer(response) })).await;
     }
 
     async fn enqueue(&mut self, request: DeltaDiscoveryRequest, accepted: Option<String>) {
-        drop(self.requests.send((DeltaDiscoveryRequest { node: self.node.take(), ..request }, accepted)).await);
+        drop(
+            self.requests.send((message!(DeltaDiscoveryRequest { node: self.node.take(), ..request }), accepted)).await,
+        );
     }
 
     /// Waits for a response without a time limit. The error is the status with which the stream has ended, even OK.
@@ -128,7 +132,10 @@ impl AdsClient {
 }
 
 fn answer(response: &DeltaDiscoveryResponse) -> DeltaDiscoveryRequest {
-    DeltaDiscoveryRequest { response_nonce: response.nonce.clone(), ..AdsClient::subscription(&response.type_url, &[]) }
+    message!(DeltaDiscoveryRequest {
+        response_nonce: response.nonce.clone(),
+        ..AdsClient::subscription(&response.type_url, &[])
+    })
 }
 
 fn call<T>(requests: T, token: Option<&str>) -> Request<T> {
@@ -152,26 +159,24 @@ fn to_state_of_the_world() -> impl FnMut(Sent) -> DiscoveryRequest {
         if let Some(accepted) = accepted {
             *version = accepted;
         }
-        DiscoveryRequest {
+        message!(DiscoveryRequest {
             node: request.node,
             resource_names: names.iter().cloned().collect(),
             response_nonce: nonce.clone(),
             version_info: version.clone(),
             type_url: request.type_url,
             error_detail: request.error_detail,
-            ..Default::default()
-        }
+        })
     }
 }
 
 /// The resources of a state-of-the-world response have neither names nor versions.
 fn to_delta(response: DiscoveryResponse) -> DeltaDiscoveryResponse {
-    let resources = response.resources.into_iter().map(|any| Resource { resource: Some(any), ..Default::default() });
-    DeltaDiscoveryResponse {
+    let resources = response.resources.into_iter().map(|any| message!(Resource { resource: Some(any) }));
+    message!(DeltaDiscoveryResponse {
         resources: resources.collect(),
         type_url: response.type_url,
         nonce: response.nonce,
         system_version_info: response.version_info,
-        ..Default::default()
-    }
+    })
 }

@@ -75,7 +75,7 @@ pub use mesh::{BuiltInProxy, Instance, Mesh, Plan, Protocol, callee, caller};
 pub use pair::{first_call, pair};
 pub use path::{Paths, Program, SidecarPath, serve};
 pub use process::{Output, Process, repository, run};
-pub use programs::{binary, envoy_binary, envoy_version, program_from};
+pub use programs::{binary, build_folder, envoy_binary, envoy_version, program_from};
 pub use scratch::Scratch;
 pub use seed::seeded;
 pub use server::{Server, Setup};

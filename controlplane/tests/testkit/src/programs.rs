@@ -5,13 +5,20 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::Command;
 
+/// The folder of the running test's profile, such as `target/debug`, in which cargo puts the binaries and examples.
+pub fn build_folder() -> PathBuf {
+    let test = env::current_exe().unwrap();
+    let builds = test.ancestors().find(|folder| folder.ends_with("build"));
+    builds.and_then(|builds| builds.parent()).expect("a test is below PROFILE/build").to_owned()
+}
+
 /// The `weft` under test: `WEFT_BIN`, or the one in the build directory of the running test.
 pub fn binary() -> PathBuf {
     if let Some(path) = env::var_os("WEFT_BIN") {
         return path.into();
     }
 
-    let built = env::current_exe().unwrap().ancestors().nth(2).unwrap().join("weft");
+    let built = build_folder().join("weft");
     assert!(built.exists(), "this test needs {}: run `cargo build`, or set WEFT_BIN", built.display());
     built
 }

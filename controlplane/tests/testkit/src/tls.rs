@@ -44,10 +44,10 @@ impl OtherAuthority {
         let mut root = CertificateParams::default();
         root.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         root.distinguished_name.push(DnType::CommonName, "another authority");
-        let issuer = Issuer::new(root, KeyPair::generate().unwrap());
+        let issuer = Issuer::new(root, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let mut leaf = CertificateParams::default();
         leaf.subject_alt_names = vec![SanType::URI(uri.try_into().unwrap())];
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let leaf = leaf.signed_by(&key, &issuer).unwrap();
         Identity { chain: leaf.pem(), key: key.serialize_pem() }
     }

@@ -55,5 +55,6 @@ pub(super) fn proxy_header(socket: Option<&TransportSocket>) -> Result<Option<Ve
 }
 
 fn config(socket: Option<&TransportSocket>) -> Option<&Any> {
-    socket?.config_type.as_ref().map(|transport_socket::ConfigType::TypedConfig(config)| config)
+    let transport_socket::ConfigType::TypedConfig(config) = socket?.config_type.as_ref()? else { return None };
+    Some(config)
 }

@@ -55,7 +55,7 @@ impl HealthCheck {
                 refuse!(tcp, send, receive);
                 HealthRequest::Connect
             }
-            Some(HealthChecker::CustomHealthCheck(_)) | None => {
+            Some(_) | None => {
                 return Err("health checks can only be HTTP, gRPC or TCP".to_owned());
             }
         };

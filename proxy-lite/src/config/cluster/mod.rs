@@ -20,6 +20,7 @@ use weft_proto::envoy::extension::upstream_http::HttpProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::UpstreamProtocolOptions;
 use weft_proto::envoy::extension::upstream_http::http_protocol_options::explicit_http_config::ProtocolConfig;
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 use weft_resilience::wire::{ClusterPolicy, METADATA, METADATA_KEY};
 
 use super::Endpoints;
@@ -151,7 +152,7 @@ impl Cluster {
 
     /// The cluster in the place of one that this proxy has rejected. It has no endpoints, and suits HTTP and TCP listeners.
     pub(super) fn rejected(name: &str) -> Result<Self, Fault> {
-        let empty = Wire { name: name.to_owned(), load_assignment: Some(Default::default()), ..Wire::default() };
+        let empty = message!(Wire { name: name.to_owned(), load_assignment: Some(Default::default()) });
         Ok(Self { protocol: Protocol::Http1, ..Self::read(&empty)? })
     }
 
@@ -190,6 +191,7 @@ impl Discovery {
         let kind = match &wire.cluster_discovery_type {
             Some(ClusterDiscoveryType::ClusterType(custom)) => return Self::aggregate(custom),
             Some(ClusterDiscoveryType::Type(kind)) => DiscoveryType::try_from(*kind),
+            Some(_) => return Err("this cluster type is not supported".to_owned()),
             None => Ok(DiscoveryType::Static),
         };
 
@@ -206,7 +208,7 @@ impl Discovery {
                 Ok(Self::Inline(Arc::new(endpoints)))
             }
             Ok(DiscoveryType::OriginalDst) => Ok(Self::Called),
-            Err(_) => Err("the cluster type is unknown".to_owned()),
+            Ok(_) | Err(_) => Err("the cluster type is unknown".to_owned()),
         }
     }
 
@@ -244,13 +246,14 @@ fn protocol(options: &HttpProtocolOptions) -> Result<(Protocol, bool), Fault> {
                 // The only stateful formatter of Envoy keeps the case.
                 Some(HeaderFormat::StatefulFormatter(_)) => Ok((Protocol::Http1, true)),
                 Some(HeaderFormat::ProperCaseWords(_)) => Err("proper_case_words is not supported".to_owned()),
+                Some(_) => Err("this header_key_format is not supported".to_owned()),
             }
         }
         Some(ProtocolConfig::Http2ProtocolOptions(options)) => {
             refuse!(options, max_concurrent_streams, max_header_field_size_kb);
             Ok((Protocol::Http2, false))
         }
-        Some(ProtocolConfig::Http3ProtocolOptions(_)) | None => Err("HTTP/3 is not supported".to_owned()),
+        Some(_) | None => Err("HTTP/3 is not supported".to_owned()),
     }
 }
 

@@ -57,9 +57,7 @@ impl Policy {
             Ok(LbPolicy::Random) => Ok(Self::Random),
             Ok(LbPolicy::RingHash) => Self::ring_hash(config),
             Ok(LbPolicy::Maglev) => Self::maglev(config),
-            Ok(LbPolicy::ClusterProvided | LbPolicy::LoadBalancingPolicyConfig) | Err(_) => {
-                Err(format!("lb_policy {} is not supported", wire.lb_policy))
-            }
+            Ok(_) | Err(_) => Err(format!("lb_policy {} is not supported", wire.lb_policy)),
         }
     }
 

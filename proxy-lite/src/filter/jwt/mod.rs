@@ -263,8 +263,8 @@ fn optional_provider(requirement: &JwtRequirement) -> Option<&str> {
     let Some(RequiresType::RequiresAny(any)) = &requirement.requires_type else { return None };
     match any.requirements.as_slice() {
         [
-            JwtRequirement { requires_type: Some(RequiresType::ProviderName(name)) },
-            JwtRequirement { requires_type: Some(RequiresType::AllowMissing(_)) },
+            JwtRequirement { requires_type: Some(RequiresType::ProviderName(name)), .. },
+            JwtRequirement { requires_type: Some(RequiresType::AllowMissing(_)), .. },
         ] => Some(name),
         _ => None,
     }

@@ -218,7 +218,7 @@ fn read_keys(name: &str, wire: &JwtProvider, faults: &mut BTreeSet<Fault>) -> Re
         Some(Specifier::InlineString(text)) => text.clone().into_bytes(),
         Some(Specifier::InlineBytes(bytes)) => bytes.clone(),
         Some(Specifier::Filename(path)) => read_file(path)?,
-        Some(Specifier::EnvironmentVariable(_)) | None => return Err("local_jwks has no keys".to_owned()),
+        Some(_) | None => return Err("local_jwks has no keys".to_owned()),
     };
 
     let keys = Key::read_set_as_envoy(&jwks).unwrap_or_else(|fault| {

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::filter::http::jwt_authn::JwtProvider;
+use weft_proto::message;
 
 use super::support::{Headers, JWT_SECRET, claim_header, jwks, jwt, local_jwks, optional_jwts, provider, signed};
 use crate::filter::jwt::Tokens;
@@ -15,7 +16,7 @@ use crate::filter::jwt::Tokens;
 const NOW: i64 = 1000;
 
 fn any_issuer() -> JwtProvider {
-    JwtProvider { issuer: String::new(), ..provider("a") }
+    message!(JwtProvider { issuer: String::new(), ..provider("a") })
 }
 
 fn read(provider: JwtProvider) -> Tokens {
@@ -36,7 +37,8 @@ fn headers(provider: JwtProvider, claims: &Value) -> Vec<(String, String)> {
 
 #[test]
 fn the_first_failing_check_determines_the_refusal() {
-    let tokens = read(JwtProvider { audiences: vec!["api".to_owned()], require_expiration: true, ..provider("a") });
+    let tokens =
+        read(message!(JwtProvider { audiences: vec!["api".to_owned()], require_expiration: true, ..provider("a") }));
     let valid = json!({"iss": "a", "aud": "api", "exp": NOW});
     assert_eq!(decision(&tokens, &jwt(&valid), NOW), "valid");
 
@@ -81,7 +83,7 @@ fn a_malformed_token_is_refused_even_with_a_valid_signature() {
 fn the_clock_skew_widens_the_period_of_new_and_of_cached_tokens() {
     let token = jwt(&json!({"nbf": 1000, "exp": 2000}));
     for (clock_skew_seconds, skew) in [(0, 60), (5, 5)] {
-        let fresh = || read(JwtProvider { clock_skew_seconds, ..any_issuer() });
+        let fresh = || read(message!(JwtProvider { clock_skew_seconds, ..any_issuer() }));
         let cached = fresh();
         assert_eq!(decision(&cached, &token, 1500), "valid");
 
@@ -98,7 +100,8 @@ fn the_clock_skew_widens_the_period_of_new_and_of_cached_tokens() {
 
 #[test]
 fn audiences_are_compared_without_an_http_scheme_and_a_last_slash() {
-    let tokens = read(JwtProvider { audiences: vec!["api".to_owned(), "https://web/".to_owned()], ..any_issuer() });
+    let tokens =
+        read(message!(JwtProvider { audiences: vec!["api".to_owned(), "https://web/".to_owned()], ..any_issuer() }));
     let decide = |audience: Value| decision(&tokens, &jwt(&json!({"aud": audience})), NOW);
 
     assert_eq!([json!("api"), json!("http://api/"), json!("web"), json!(["db", "api"])].map(decide), ["valid"; 4]);
@@ -109,7 +112,7 @@ fn audiences_are_compared_without_an_http_scheme_and_a_last_slash() {
 
 #[test]
 fn a_claim_of_each_type_becomes_a_header() {
-    let nested = || JwtProvider { claim_to_headers: claim_header("user.role", "X-Role"), ..any_issuer() };
+    let nested = || message!(JwtProvider { claim_to_headers: claim_header("user.role", "X-Role"), ..any_issuer() });
     for (role, text) in [
         (json!("ops"), "ops"),
         (json!(false), "false"),
@@ -134,11 +137,11 @@ fn a_claim_of_each_type_becomes_a_header() {
 fn the_payload_is_forwarded_with_or_without_padding() {
     for (pad_forward_payload_header, encoding) in [(true, URL_SAFE), (false, URL_SAFE_NO_PAD)] {
         for claims in [json!({"a": 1}), json!({"a": 12}), json!({"a": 123})] {
-            let provider = JwtProvider {
+            let provider = message!(JwtProvider {
                 forward_payload_header: "X-Claims".to_owned(),
                 pad_forward_payload_header,
                 ..any_issuer()
-            };
+            });
             assert_eq!(headers(provider, &claims), [("x-claims".to_owned(), encoding.encode(claims.to_string()))]);
         }
     }
@@ -157,7 +160,8 @@ fn unusable_keys_refuse_all_tokens_and_are_a_fault_if_they_are_in_a_file() {
             (Specifier::InlineBytes(keys.into_bytes()), false),
             (Specifier::Filename(path.clone()), !is_usable),
         ] {
-            let wire = optional_jwts(&[JwtProvider { jwks_source_specifier: local_jwks(source), ..any_issuer() }]);
+            let wire =
+                optional_jwts(&[message!(JwtProvider { jwks_source_specifier: local_jwks(source), ..any_issuer() })]);
             let mut faults = BTreeSet::new();
             let tokens = Tokens::read(&wire, &mut faults).unwrap();
 
@@ -170,15 +174,15 @@ fn unusable_keys_refuse_all_tokens_and_are_a_fault_if_they_are_in_a_file() {
 
 #[test]
 fn unsupported_providers_are_rejected() {
-    let with_keys = |jwks_source_specifier| JwtProvider { jwks_source_specifier, ..provider("a") };
+    let with_keys = |jwks_source_specifier| message!(JwtProvider { jwks_source_specifier, ..provider("a") });
     for (provider, reason) in [
         (with_keys(None), "only local_jwks is supported"),
         (with_keys(local_jwks(Specifier::EnvironmentVariable("KEYS".to_owned()))), "local_jwks has no keys"),
         (
-            JwtProvider { forward_payload_header: "a b".to_owned(), ..provider("a") },
+            message!(JwtProvider { forward_payload_header: "a b".to_owned(), ..provider("a") }),
             r#""a b" is not the name of a header"#,
         ),
-        (JwtProvider { subjects: Some(Default::default()), ..provider("a") }, "subjects is not supported"),
+        (message!(JwtProvider { subjects: Some(Default::default()), ..provider("a") }), "subjects is not supported"),
     ] {
         let fault = Tokens::read(&optional_jwts(&[provider]), &mut BTreeSet::new()).unwrap_err();
         assert_eq!(fault, format!("JWT provider a: {reason}"));

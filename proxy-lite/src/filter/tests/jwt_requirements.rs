@@ -8,6 +8,7 @@ use weft_proto::envoy::filter::http::jwt_authn::requirement_rule::RequirementTyp
 use weft_proto::envoy::filter::http::jwt_authn::{JwtAuthentication, JwtProvider};
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::google::protobuf::Empty;
+use weft_proto::message;
 
 use super::support::{
     Headers, any_of, changed, claim_header, from_header, jwt, optional_jwts, provider, required_jwts, requires,
@@ -28,11 +29,15 @@ fn gateway(providers: &[JwtProvider]) -> Tokens {
 }
 
 fn reading(name: &str, header: &str, prefix: &str) -> JwtProvider {
-    JwtProvider { from_headers: from_header(header, prefix), ..provider(name) }
+    message!(JwtProvider { from_headers: from_header(header, prefix), ..provider(name) })
 }
 
 fn everywhere(name: &str) -> JwtProvider {
-    JwtProvider { from_params: vec!["token".to_owned()], from_cookies: vec!["session".to_owned()], ..provider(name) }
+    message!(JwtProvider {
+        from_params: vec!["token".to_owned()],
+        from_cookies: vec!["session".to_owned()],
+        ..provider(name)
+    })
 }
 
 fn token(issuer: &str, user: &str) -> String {
@@ -113,7 +118,7 @@ fn a_header_or_parameter_with_a_token_is_removed_unless_it_is_forwarded() {
 
     for read in [sidecar, gateway] {
         for forward in [false, true] {
-            let tokens = read(&[JwtProvider { forward, ..everywhere("a") }]);
+            let tokens = read(&[message!(JwtProvider { forward, ..everywhere("a") })]);
             let valid = verify(&tokens, &[("x-token", &token), (":path", &target), ("cookie", &cookie)]).unwrap();
 
             assert_eq!(["X-Token", "cookie", "token"].map(|name| valid.removes(name)), [!forward, false, false]);
@@ -148,8 +153,9 @@ fn a_token_in_a_shared_location_needs_one_provider_and_gets_its_refusal() {
 
 #[test]
 fn a_token_has_the_claims_of_each_provider_that_accepts_it() {
-    let for_audience =
-        |name: &str| JwtProvider { issuer: String::new(), audiences: vec![name.to_owned()], ..provider(name) };
+    let for_audience = |name: &str| {
+        message!(JwtProvider { issuer: String::new(), audiences: vec![name.to_owned()], ..provider(name) })
+    };
     let tokens = sidecar(&["a", "b"].map(for_audience));
 
     for audiences in [&["a"][..], &["b"], &["a", "b"]] {
@@ -169,8 +175,8 @@ fn a_provider_that_removes_a_header_with_one_valid_token_hides_the_others() {
     let headers = lines.each_ref().map(|token| ("x-token", token.as_str()));
 
     for (forward, expected) in [(false, UNKNOWN_ISSUER), (true, "ann,bob")] {
-        let any_issuer = JwtProvider { issuer: String::new(), ..provider("b") };
-        let tokens = sidecar(&[JwtProvider { forward, ..provider("a") }, any_issuer]);
+        let any_issuer = message!(JwtProvider { issuer: String::new(), ..provider("b") });
+        let tokens = sidecar(&[message!(JwtProvider { forward, ..provider("a") }), any_issuer]);
         assert_eq!(users(&tokens, &headers), expected);
     }
 }
@@ -186,13 +192,14 @@ fn a_claim_header_comes_from_the_first_provider_with_a_valid_token() {
         assert_eq!(users(&tokens, &[("x-b", &ann)]), UNKNOWN_ISSUER);
     }
 
-    let other_header = JwtProvider { claim_to_headers: claim_header("sub", "x-agent"), ..reading("b", "x-b", "") };
+    let other_header =
+        message!(JwtProvider { claim_to_headers: claim_header("sub", "x-agent"), ..reading("b", "x-b", "") });
     assert_eq!(users(&sidecar(&[provider("a"), other_header]), &[("x-b", &bob), ("x-token", &ann)]), "ann,bob");
 }
 
 #[test]
 fn the_claims_of_a_provider_come_from_the_token_that_is_verified_last() {
-    let tokens = sidecar(&[JwtProvider { forward: true, ..everywhere("a") }]);
+    let tokens = sidecar(&[message!(JwtProvider { forward: true, ..everywhere("a") })]);
     let cookie = format!("session={}", token("a", "bob"));
 
     let valid = verify(&tokens, &[("x-token", &token("a", "ann")), ("cookie", &cookie)]).unwrap();
@@ -219,14 +226,14 @@ fn a_sidecar_reads_no_token_from_a_claim_header_or_a_removed_header() {
 #[test]
 fn only_the_proxy_may_set_claim_headers() {
     for read in [sidecar, gateway] {
-        let tokens = read(&[JwtProvider { forward_payload_header: "x-claims".to_owned(), ..provider("a") }]);
+        let tokens = read(&[message!(JwtProvider { forward_payload_header: "x-claims".to_owned(), ..provider("a") })]);
         assert_eq!(["x-USER", "X-Claims", "x-token"].map(|name| tokens.owns(name)), [true, true, false]);
     }
 }
 
 #[test]
 fn a_route_whose_provider_cannot_be_read_refuses_its_tokens() {
-    let broken = || JwtProvider { jwks_source_specifier: None, ..provider("a") };
+    let broken = || message!(JwtProvider { jwks_source_specifier: None, ..provider("a") });
     let mut faults = BTreeSet::new();
     let routes = Tokens::read_requirements(&required_jwts(&[broken()]), &mut faults).unwrap();
 
@@ -239,7 +246,7 @@ fn a_route_whose_provider_cannot_be_read_refuses_its_tokens() {
 #[test]
 fn a_gateway_reserves_claim_headers_unless_tokens_or_http_need_them() {
     let reserved = |provider, payload_header: &str| {
-        let provider = JwtProvider { forward_payload_header: payload_header.to_owned(), ..provider };
+        let provider = message!(JwtProvider { forward_payload_header: payload_header.to_owned(), ..provider });
         ReservedHeaders::read(&required_jwts(&[provider]))
     };
 
@@ -259,7 +266,8 @@ fn a_sidecar_rejects_other_rules_than_optional_tokens_on_all_paths() {
     let with = |change: fn(&mut JwtAuthentication)| changed(valid(), change);
     let requiring =
         |wanted| changed(valid(), |wire| wire.rules[0].requirement_type = Some(RequirementType::Requires(wanted)));
-    let or_failed = any_of(vec![token_of(&provider("a")), requires(RequiresType::AllowMissingOrFailed(Empty {}))]);
+    let or_failed =
+        any_of(vec![token_of(&provider("a")), requires(RequiresType::AllowMissingOrFailed(Empty::default()))]);
     let mut for_one_path = valid();
     for_one_path.rules[0].r#match.as_mut().unwrap().path_specifier = Some(PathSpecifier::Prefix("/a".to_owned()));
 
@@ -279,7 +287,10 @@ fn a_sidecar_rejects_other_rules_than_optional_tokens_on_all_paths() {
 #[test]
 fn a_gateway_rejects_other_requirements_than_known_providers() {
     for (requirement, fault) in [
-        (requires(RequiresType::AllowMissing(Empty {})), "a route can only require a JWT of one of some providers"),
+        (
+            requires(RequiresType::AllowMissing(Empty::default())),
+            "a route can only require a JWT of one of some providers",
+        ),
         (token_of(&provider("b")), "the JWT provider b is missing"),
     ] {
         let mut wire = required_jwts(&[provider("a")]);

@@ -18,6 +18,7 @@ use weft_proto::envoy::route::rate_limit::action::{
 };
 use weft_proto::envoy::route::{HeaderMatcher, RateLimit};
 use weft_proto::google::protobuf::{BoolValue, UInt32Value};
+use weft_proto::message;
 
 use super::support::{Headers, bucket, changed, exact, header_option, percent, rate_limit, seconds};
 use crate::filter::{ConnectionRate, RateLimits};
@@ -27,18 +28,20 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// Limits with buckets of a key, a value and a burst. They apply instead of the default bucket.
 fn message(actions: &[ActionSpecifier], buckets: &[(&str, &str, u32)]) -> LocalRateLimit {
-    let limit = |action| RateLimit { actions: vec![Action { action_specifier: Some(action) }], ..RateLimit::default() };
-    let descriptors = buckets.iter().map(|&(key, value, burst)| LocalRateLimitDescriptor {
-        entries: vec![Entry { key: key.to_owned(), value: value.to_owned() }],
-        token_bucket: bucket(burst),
-        shadow_mode: false,
+    let limit = |action| message!(RateLimit { actions: vec![message!(Action { action_specifier: Some(action) })] });
+    let descriptors = buckets.iter().map(|&(key, value, burst)| {
+        message!(LocalRateLimitDescriptor {
+            entries: vec![message!(Entry { key: key.to_owned(), value: value.to_owned() })],
+            token_bucket: bucket(burst),
+            shadow_mode: false,
+        })
     });
-    LocalRateLimit {
+    message!(LocalRateLimit {
         rate_limits: actions.iter().cloned().map(limit).collect(),
         descriptors: descriptors.collect(),
-        always_consume_default_token_bucket: Some(BoolValue { value: false }),
+        always_consume_default_token_bucket: Some(message!(BoolValue { value: false })),
         ..rate_limit(DEFAULT_BURST.try_into().unwrap())
-    }
+    })
 }
 
 fn read(wire: &LocalRateLimit) -> RateLimits {
@@ -47,17 +50,20 @@ fn read(wire: &LocalRateLimit) -> RateLimits {
 
 fn by_user() -> ActionSpecifier {
     let header_name = "X-User".to_owned();
-    ActionSpecifier::RequestHeaders(RequestHeaders {
+    ActionSpecifier::RequestHeaders(message!(RequestHeaders {
         header_name,
         descriptor_key: "user".to_owned(),
         skip_if_absent: false,
-    })
+    }))
 }
 
 fn by_expression(text: &str) -> ActionSpecifier {
     let expr_specifier = Some(ExprSpecifier::Text(text.to_owned()));
-    let descriptor = Descriptor { descriptor_key: "caller".to_owned(), skip_if_error: false, expr_specifier };
-    ActionSpecifier::Extension(TypedExtensionConfig { name: String::new(), typed_config: Some(any(&descriptor)) })
+    let descriptor = message!(Descriptor { descriptor_key: "caller".to_owned(), skip_if_error: false, expr_specifier });
+    ActionSpecifier::Extension(message!(TypedExtensionConfig {
+        name: String::new(),
+        typed_config: Some(any(&descriptor)),
+    }))
 }
 
 /// The number of calls that pass before the first refusal.
@@ -71,7 +77,7 @@ fn admitted(limits: &RateLimits, headers: &[(&str, &str)]) -> usize {
 
 #[test]
 fn connections_begin_with_a_full_bucket_that_refills_over_time() {
-    let rate = ConnectionRate::read(&NetworkRateLimit { token_bucket: bucket(3), ..Default::default() }).unwrap();
+    let rate = ConnectionRate::read(&message!(NetworkRateLimit { token_bucket: bucket(3) })).unwrap();
     let times = [Duration::ZERO, HOUR - Duration::from_nanos(1), HOUR, HOUR * 100];
     assert_eq!(times.map(|now| burst(|| rate.admit(now))), [3, 0, 1, 3]);
     assert!(rate.admit(Duration::MAX));
@@ -108,21 +114,21 @@ fn a_caller_has_one_bucket_for_all_its_datacenters() {
 
 #[test]
 fn a_match_needs_all_its_headers_and_can_be_inverted() {
-    let matcher = |name: &str| HeaderMatcher {
-        name: name.to_owned(),
-        header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(exact("1"))),
-        ..HeaderMatcher::default()
+    let matcher = |name: &str| {
+        message!(HeaderMatcher {
+            name: name.to_owned(),
+            header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(exact("1"))),
+        })
     };
 
     for (expects, counts) in
         [(None, [2, DEFAULT_BURST]), (Some(true), [2, DEFAULT_BURST]), (Some(false), [DEFAULT_BURST, 2])]
     {
-        let action = ActionSpecifier::HeaderValueMatch(HeaderValueMatch {
+        let action = ActionSpecifier::HeaderValueMatch(message!(HeaderValueMatch {
             descriptor_value: "login".to_owned(),
             headers: vec![matcher("a"), matcher("b")],
-            expect_match: expects.map(|value| BoolValue { value }),
-            ..HeaderValueMatch::default()
-        });
+            expect_match: expects.map(|value| message!(BoolValue { value })),
+        }));
         let limits = read(&message(&[action], &[("header_match", "login", 2)]));
         assert_eq!(["1", "2"].map(|value| admitted(&limits, &[("a", "1"), ("b", value)])), counts, "{expects:?}");
     }
@@ -131,8 +137,7 @@ fn a_match_needs_all_its_headers_and_can_be_inverted() {
 #[test]
 fn a_request_needs_a_token_of_each_limit() {
     for (named, key) in [("", "generic_key"), ("instance", "instance")] {
-        let all =
-            GenericKey { descriptor_key: named.to_owned(), descriptor_value: "all".to_owned(), ..Default::default() };
+        let all = message!(GenericKey { descriptor_key: named.to_owned(), descriptor_value: "all".to_owned() });
         let limits =
             read(&message(&[by_user(), ActionSpecifier::GenericKey(all)], &[("user", "", 2), (key, "all", 3)]));
 
@@ -145,7 +150,7 @@ fn a_request_needs_a_token_of_each_limit() {
 fn the_default_bucket_counts_all_requests_unless_that_is_turned_off() {
     for (always, left) in [(None, DEFAULT_BURST - 2), (Some(true), DEFAULT_BURST - 2), (Some(false), DEFAULT_BURST)] {
         let mut wire = message(&[by_user()], &[("user", "ann", 2)]);
-        wire.always_consume_default_token_bucket = always.map(|value| BoolValue { value });
+        wire.always_consume_default_token_bucket = always.map(|value| message!(BoolValue { value }));
         let limits = read(&wire);
 
         assert_eq!(["ann", "bob"].map(|user| admitted(&limits, &[("x-user", user)])), [2, left], "{always:?}");
@@ -157,7 +162,7 @@ fn the_default_bucket_counts_all_requests_unless_that_is_turned_off() {
 fn left_after_eviction(taken: [usize; 4], now: Duration) -> [usize; 4] {
     let users = ["a", "b", "c", "d"];
     let mut wire = message(&[by_user()], &[("user", "", 5)]);
-    wire.max_dynamic_descriptors = Some(UInt32Value { value: 4 });
+    wire.max_dynamic_descriptors = Some(message!(UInt32Value { value: 4 }));
 
     // Counting the tokens of one user can evict another, so each count has its own table.
     users.map(|counted| {
@@ -181,8 +186,11 @@ fn a_full_table_forgets_its_full_buckets_or_else_the_fuller_half() {
 #[test]
 fn a_share_of_zero_turns_the_filter_off() {
     for (enabled, enforced, is_on) in [(100, 100, true), (0, 100, false), (100, 0, false)] {
-        let wire =
-            LocalRateLimit { filter_enabled: percent(enabled), filter_enforced: percent(enforced), ..rate_limit(1) };
+        let wire = message!(LocalRateLimit {
+            filter_enabled: percent(enabled),
+            filter_enforced: percent(enforced),
+            ..rate_limit(1)
+        });
         assert_eq!(RateLimits::read(&wire).unwrap().is_some(), is_on);
     }
 }
@@ -207,7 +215,7 @@ fn unsupported_limits_are_rejected() {
         (with(|wire| wire.descriptors[0].shadow_mode = true), "shadow_mode is not supported"),
         (with(|wire| wire.token_bucket = None), "a rate limit has no token_bucket"),
         (
-            with(|wire| wire.token_bucket = Some(TokenBucket { fill_interval: seconds(0), ..Default::default() })),
+            with(|wire| wire.token_bucket = Some(message!(TokenBucket { fill_interval: seconds(0) }))),
             "a token_bucket has no fill_interval",
         ),
         (
@@ -215,7 +223,7 @@ fn unsupported_limits_are_rejected() {
             "the only supported expression is connection.uri_san_peer_certificate",
         ),
         (
-            message(&[ActionSpecifier::RemoteAddress(RemoteAddress {})], &[]),
+            message(&[ActionSpecifier::RemoteAddress(RemoteAddress::default())], &[]),
             "a type of rate limit action is not supported",
         ),
     ] {

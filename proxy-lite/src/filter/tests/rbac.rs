@@ -13,6 +13,7 @@ use weft_proto::envoy::rbac::rbac::Action::{self, Allow, Deny};
 use weft_proto::envoy::rbac::{Permission, Policy, Principal, SourcedMetadata};
 use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier::{self, PresentMatch, RangeMatch, StringMatch};
+use weft_proto::message;
 
 use super::support::{ANY_REQUEST, Headers, changed, ending_in, exact, id, network, path, rbac};
 use crate::filter::{ClientAddresses, Rules, Verdict};
@@ -43,28 +44,30 @@ fn rules(action: Action, policies: &[(&str, Identifier, Rule)]) -> Rules {
 }
 
 fn ids(parts: [Identifier; 2]) -> principal::Set {
-    principal::Set { ids: parts.map(|part| Principal { identifier: Some(part) }).into() }
+    message!(principal::Set { ids: parts.map(|part| message!(Principal { identifier: Some(part) })).into() })
 }
 
 fn not(identifier: Identifier) -> Identifier {
-    Identifier::NotId(Box::new(Principal { identifier: Some(identifier) }))
+    Identifier::NotId(Box::new(message!(Principal { identifier: Some(identifier) })))
 }
 
 fn header(name: &str, header_match_specifier: Option<HeaderMatchSpecifier>) -> Rule {
-    Rule::Header(HeaderMatcher { name: name.to_owned(), header_match_specifier, ..HeaderMatcher::default() })
+    Rule::Header(message!(HeaderMatcher { name: name.to_owned(), header_match_specifier }))
 }
 
 fn groups(pattern: MatchPattern) -> MetadataMatcher {
-    MetadataMatcher {
+    message!(MetadataMatcher {
         filter: "envoy.filters.http.jwt_authn".to_owned(),
-        path: ["okta", "groups"].map(|name| PathSegment { segment: Some(Segment::Key(name.to_owned())) }).into(),
-        value: Some(ValueMatcher { match_pattern: Some(pattern) }),
+        path: ["okta", "groups"]
+            .map(|name| message!(PathSegment { segment: Some(Segment::Key(name.to_owned())) }))
+            .into(),
+        value: Some(message!(ValueMatcher { match_pattern: Some(pattern) })),
         invert: false,
-    }
+    })
 }
 
 fn claim(matcher: MetadataMatcher) -> Rule {
-    Rule::SourcedMetadata(SourcedMetadata { metadata_matcher: Some(matcher), metadata_source: 0 })
+    Rule::SourcedMetadata(message!(SourcedMetadata { metadata_matcher: Some(matcher), metadata_source: 0 }))
 }
 
 fn client(address: &str) -> Option<ClientAddresses> {
@@ -113,8 +116,8 @@ fn principals_select_callers() {
 
 #[test]
 fn permissions_select_requests() {
-    let permission = |rule| Permission { rule: Some(rule) };
-    let both = || permission::Set { rules: vec![permission(path("/a")), permission(header("x-user", None))] };
+    let permission = |rule| message!(Permission { rule: Some(rule) });
+    let both = || message!(permission::Set { rules: vec![permission(path("/a")), permission(header("x-user", None))] });
     let requests = [
         Headers(&[(":path", "/a"), ("x-user", "ann")]),
         Headers(&[(":path", "/b"), ("x-user", "")]),
@@ -140,11 +143,11 @@ fn permissions_select_requests() {
 
 #[test]
 fn a_claim_matches_as_a_string_or_within_a_list() {
-    let value = |pattern: &MatchPattern| ValueMatcher { match_pattern: Some(pattern.clone()) };
+    let value = |pattern: &MatchPattern| message!(ValueMatcher { match_pattern: Some(pattern.clone()) });
     let text = MatchPattern::StringMatch(exact("ops"));
     let one_of = list_matcher::MatchPattern::OneOf(Box::new(value(&text)));
-    let list = MatchPattern::ListMatch(Box::new(ListMatcher { match_pattern: Some(one_of) }));
-    let either = MatchPattern::OrMatch(OrMatcher { value_matchers: vec![value(&text), value(&list)] });
+    let list = MatchPattern::ListMatch(Box::new(message!(ListMatcher { match_pattern: Some(one_of) })));
+    let either = MatchPattern::OrMatch(message!(OrMatcher { value_matchers: vec![value(&text), value(&list)] }));
     let values = [json!("ops"), json!(["dev", "ops"]), json!("dev"), json!(["dev"]), json!(1)];
 
     for (pattern, selected) in [
@@ -285,14 +288,11 @@ fn rules_that_cannot_be_enforced_are_rejected() {
         (of_caller(Identifier::RemoteIp(network("10.0.0.0", 33))), "invalid network"),
         (of_request(Rule::UrlPath(PathMatcher::default())), "has no path"),
         (of_request(header("a", Some(RangeMatch(Default::default())))), "type of header matcher"),
-        (of_request(Rule::Header(HeaderMatcher { invert_match: true, ..Default::default() })), "inverted"),
-        (
-            of_request(Rule::Header(HeaderMatcher { treat_missing_header_as_empty: true, ..Default::default() })),
-            "inverted",
-        ),
-        (of_claim(MetadataMatcher { filter: "lua".to_owned(), ..present() }), "metadata of jwt_authn"),
-        (of_claim(MetadataMatcher { invert: true, ..present() }), "metadata of jwt_authn"),
-        (of_claim(MetadataMatcher { value: None, ..present() }), "has no value"),
+        (of_request(Rule::Header(message!(HeaderMatcher { invert_match: true }))), "inverted"),
+        (of_request(Rule::Header(message!(HeaderMatcher { treat_missing_header_as_empty: true }))), "inverted"),
+        (of_claim(message!(MetadataMatcher { filter: "lua".to_owned(), ..present() })), "metadata of jwt_authn"),
+        (of_claim(message!(MetadataMatcher { invert: true, ..present() })), "metadata of jwt_authn"),
+        (of_claim(message!(MetadataMatcher { value: None, ..present() })), "has no value"),
         (of_claim(groups(MatchPattern::PresentMatch(false))), "type of value matcher"),
         (of_claim(groups(MatchPattern::ListMatch(Box::default()))), "has no pattern"),
     ] {

@@ -7,6 +7,7 @@ use weft_proto::envoy::core::ExtensionConfigSource;
 use weft_proto::envoy::filter::http::lua::Lua;
 use weft_proto::envoy::filter::http::ratelimit::RateLimit;
 use weft_proto::envoy::filter::http::rbac::Rbac;
+use weft_proto::message;
 
 use super::support::{
     changed, http_authz, http_service, optional_jwts, percent, provider, rate_limit, required_jwts, seconds, settings,
@@ -35,7 +36,7 @@ fn the_type_of_the_message_selects_the_filter() {
     assert_eq!(FilterSettings::check(&source).unwrap_err(), "settings of the type lua are not supported");
     assert!(settings(any(&Lua::default())).unwrap_err().ends_with("Lua is not supported"));
 
-    let with_rules = Rbac { rules: Some(Default::default()), ..Rbac::default() };
+    let with_rules = message!(Rbac { rules: Some(Default::default()) });
     assert_eq!(settings(any(&with_rules)).unwrap_err(), "RBAC rules have to be in the route configuration");
 }
 
@@ -54,11 +55,10 @@ fn settings_are_equal_if_their_messages_and_faults_are() {
 #[test]
 fn a_shared_limit_waits_20_ms_by_default_and_cannot_fail_closed() {
     for (timeout, milliseconds) in [(None, 20), (seconds(1), 1000)] {
-        let limit =
-            SharedLimit::read(&RateLimit { domain: "api".to_owned(), timeout, ..RateLimit::default() }).unwrap();
+        let limit = SharedLimit::read(&message!(RateLimit { domain: "api".to_owned(), timeout })).unwrap();
         assert_eq!((limit.domain.as_str(), limit.timeout), ("api", Duration::from_millis(milliseconds)));
     }
 
-    let closed = RateLimit { failure_mode_deny: true, ..RateLimit::default() };
+    let closed = message!(RateLimit { failure_mode_deny: true });
     assert_eq!(SharedLimit::read(&closed).unwrap_err(), "failure_mode_deny is not supported");
 }

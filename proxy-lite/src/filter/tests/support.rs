@@ -33,6 +33,7 @@ use weft_proto::envoy::rbac::{Permission, Policy, Principal, Rbac};
 use weft_proto::envoy::route::RouteMatch;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::google::protobuf::{Duration, Empty, UInt32Value};
+use weft_proto::message;
 use weft_proto::{Any, POLICY_UNTIL};
 
 use crate::decode::Fault;
@@ -73,27 +74,27 @@ pub(crate) fn changed<T>(mut message: T, change: impl FnOnce(&mut T)) -> T {
 }
 
 pub(crate) fn settings(config: Any) -> Result<FilterSettings, Fault> {
-    FilterSettings::read(&TypedExtensionConfig { name: "filter".to_owned(), typed_config: Some(config) })
+    FilterSettings::read(&message!(TypedExtensionConfig { name: "filter".to_owned(), typed_config: Some(config) }))
 }
 
 pub(crate) fn exact(text: &str) -> StringMatcher {
-    StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())), ignore_case: false }
+    message!(StringMatcher { match_pattern: Some(MatchPattern::Exact(text.to_owned())), ignore_case: false })
 }
 
 pub(crate) fn header_names(names: &[&str]) -> Option<ListStringMatcher> {
-    Some(ListStringMatcher { patterns: names.iter().copied().map(exact).collect() })
+    Some(message!(ListStringMatcher { patterns: names.iter().copied().map(exact).collect() }))
 }
 
 pub(crate) fn header(name: &str, value: &str) -> HeaderValue {
-    HeaderValue { key: name.to_owned(), value: value.to_owned(), ..HeaderValue::default() }
+    message!(HeaderValue { key: name.to_owned(), value: value.to_owned() })
 }
 
 pub(crate) fn header_option(name: &str, value: &str) -> HeaderValueOption {
-    HeaderValueOption { header: Some(header(name, value)), ..HeaderValueOption::default() }
+    message!(HeaderValueOption { header: Some(header(name, value)) })
 }
 
-pub(super) const fn seconds(seconds: i64) -> Option<Duration> {
-    Some(Duration { seconds, nanos: 0 })
+pub(super) fn seconds(seconds: i64) -> Option<Duration> {
+    Some(message!(Duration { seconds, nanos: 0 }))
 }
 
 pub(crate) const ANY_REQUEST: Rule = Rule::Any(true);
@@ -101,11 +102,11 @@ pub(crate) const ANY_REQUEST: Rule = Rule::Any(true);
 /// RBAC rules whose policies each have a name, one principal and one permission.
 pub(crate) fn rbac(action: Action, policies: &[(&str, Identifier, Rule)]) -> Rbac {
     let policies = policies.iter().cloned().map(|(name, identifier, rule)| {
-        let principals = vec![Principal { identifier: Some(identifier) }];
-        let permissions = vec![Permission { rule: Some(rule) }];
-        (name.to_owned(), Policy { principals, permissions, ..Policy::default() })
+        let principals = vec![message!(Principal { identifier: Some(identifier) })];
+        let permissions = vec![message!(Permission { rule: Some(rule) })];
+        (name.to_owned(), message!(Policy { principals, permissions }))
     });
-    Rbac { action: action.into(), policies: policies.collect(), ..Rbac::default() }
+    message!(Rbac { action: action.into(), policies: policies.collect() })
 }
 
 /// The name of a policy that ends so many seconds after the beginning of the current second.
@@ -114,15 +115,18 @@ pub(crate) fn ending_in(seconds: u64) -> String {
 }
 
 pub(crate) fn id(name: &str) -> Identifier {
-    Identifier::Authenticated(Authenticated { principal_name: Some(exact(name)) })
+    Identifier::Authenticated(message!(Authenticated { principal_name: Some(exact(name)) }))
 }
 
 pub(crate) fn network(address: &str, length: u32) -> CidrRange {
-    CidrRange { address_prefix: address.to_owned(), prefix_len: Some(UInt32Value { value: length }) }
+    message!(CidrRange {
+        address_prefix: address.to_owned(),
+        prefix_len: Some(message!(UInt32Value { value: length })),
+    })
 }
 
 pub(crate) fn path(text: &str) -> Rule {
-    Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(exact(text))) })
+    Rule::UrlPath(message!(PathMatcher { rule: Some(path_matcher::Rule::Path(exact(text))) }))
 }
 
 pub(super) const JWT_SECRET: &str = "the secret of all test providers";
@@ -132,7 +136,7 @@ pub(super) fn jwks() -> String {
 }
 
 pub(super) fn local_jwks(specifier: Specifier) -> Option<JwksSourceSpecifier> {
-    Some(JwksSourceSpecifier::LocalJwks(DataSource { specifier: Some(specifier), ..DataSource::default() }))
+    Some(JwksSourceSpecifier::LocalJwks(message!(DataSource { specifier: Some(specifier) })))
 }
 
 pub(super) fn signed(header: &Value, claims: &Value, secret: &str) -> String {
@@ -146,31 +150,34 @@ pub(crate) fn jwt(claims: &Value) -> String {
 }
 
 pub(super) fn from_header(name: &str, prefix: &str) -> Vec<JwtHeader> {
-    vec![JwtHeader { name: name.to_owned(), value_prefix: prefix.to_owned() }]
+    vec![message!(JwtHeader { name: name.to_owned(), value_prefix: prefix.to_owned() })]
 }
 
 pub(super) fn claim_header(claim: &str, header: &str) -> Vec<JwtClaimToHeader> {
-    vec![JwtClaimToHeader { header_name: header.to_owned(), claim_name: claim.to_owned(), claim_path: Vec::new() }]
+    vec![message!(JwtClaimToHeader {
+        header_name: header.to_owned(),
+        claim_name: claim.to_owned(),
+        claim_path: Vec::new(),
+    })]
 }
 
 /// A provider whose name is also its issuer. It reads `x-token`, and passes the claim `sub` on in `x-user`.
 pub(crate) fn provider(name: &str) -> JwtProvider {
-    JwtProvider {
+    message!(JwtProvider {
         issuer: name.to_owned(),
         payload_in_metadata: name.to_owned(),
         jwks_source_specifier: local_jwks(Specifier::InlineString(jwks())),
         from_headers: from_header("X-Token", ""),
         claim_to_headers: claim_header("sub", "X-User"),
-        ..JwtProvider::default()
-    }
+    })
 }
 
-pub(super) const fn requires(kind: RequiresType) -> JwtRequirement {
-    JwtRequirement { requires_type: Some(kind) }
+pub(super) fn requires(kind: RequiresType) -> JwtRequirement {
+    message!(JwtRequirement { requires_type: Some(kind) })
 }
 
 pub(super) fn any_of(requirements: Vec<JwtRequirement>) -> JwtRequirement {
-    requires(RequiresType::RequiresAny(JwtRequirementOrList { requirements }))
+    requires(RequiresType::RequiresAny(message!(JwtRequirementOrList { requirements })))
 }
 
 pub(super) fn token_of(provider: &JwtProvider) -> JwtRequirement {
@@ -179,23 +186,26 @@ pub(super) fn token_of(provider: &JwtProvider) -> JwtRequirement {
 
 fn with_providers(providers: &[JwtProvider]) -> JwtAuthentication {
     let named = providers.iter().map(|provider| (provider.payload_in_metadata.clone(), provider.clone()));
-    JwtAuthentication { providers: named.collect(), ..JwtAuthentication::default() }
+    message!(JwtAuthentication { providers: named.collect() })
 }
 
 /// The JWT filter of a sidecar, in which the token of each provider is optional.
 pub(crate) fn optional_jwts(providers: &[JwtProvider]) -> JwtAuthentication {
-    let optional = |provider| any_of(vec![token_of(provider), requires(RequiresType::AllowMissing(Empty {}))]);
+    let optional = |provider| any_of(vec![token_of(provider), requires(RequiresType::AllowMissing(Empty::default()))]);
     let requirement = match providers {
         [only] => optional(only),
         several => {
             let requirements = several.iter().map(optional).collect();
-            requires(RequiresType::RequiresAll(JwtRequirementAndList { requirements }))
+            requires(RequiresType::RequiresAll(message!(JwtRequirementAndList { requirements })))
         }
     };
 
-    let all = RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), ..RouteMatch::default() };
-    let rule = RequirementRule { r#match: Some(all), requirement_type: Some(RequirementType::Requires(requirement)) };
-    JwtAuthentication { rules: vec![rule], ..with_providers(providers) }
+    let all = message!(RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())) });
+    let rule = message!(RequirementRule {
+        r#match: Some(all),
+        requirement_type: Some(RequirementType::Requires(requirement)),
+    });
+    message!(JwtAuthentication { rules: vec![rule], ..with_providers(providers) })
 }
 
 /// The JWT filter of a gateway, whose requirement `route` needs a token of one of the providers.
@@ -205,59 +215,54 @@ pub(crate) fn required_jwts(providers: &[JwtProvider]) -> JwtAuthentication {
         [only] => token_of(only),
         several => any_of(several.iter().map(token_of).collect()),
     };
-    JwtAuthentication { requirement_map: [("route".to_owned(), requirement)].into(), ..with_providers(providers) }
+    message!(JwtAuthentication {
+        requirement_map: [("route".to_owned(), requirement)].into(),
+        ..with_providers(providers)
+    })
 }
 
 /// A bucket that gets one token in an hour.
-pub(super) const fn bucket(burst: u32) -> Option<TokenBucket> {
-    Some(TokenBucket { max_tokens: burst, tokens_per_fill: None, fill_interval: seconds(3600) })
+pub(super) fn bucket(burst: u32) -> Option<TokenBucket> {
+    Some(message!(TokenBucket { max_tokens: burst, tokens_per_fill: None, fill_interval: seconds(3600) }))
 }
 
 pub(super) fn percent(numerator: u32) -> Option<RuntimeFractionalPercent> {
-    let default_value = Some(FractionalPercent { numerator, ..FractionalPercent::default() });
-    Some(RuntimeFractionalPercent { default_value, ..RuntimeFractionalPercent::default() })
+    let default_value = Some(message!(FractionalPercent { numerator }));
+    Some(message!(RuntimeFractionalPercent { default_value }))
 }
 
 pub(crate) fn rate_limit(burst: u32) -> LocalRateLimit {
-    LocalRateLimit {
+    message!(LocalRateLimit {
         token_bucket: bucket(burst),
         filter_enabled: percent(100),
         filter_enforced: percent(100),
         response_headers_to_add: vec![header_option("retry-after", "1")],
-        ..LocalRateLimit::default()
-    }
+    })
 }
 
 pub(crate) fn grpc_service(cluster: &str, authority: &str) -> GrpcService {
-    let target =
-        EnvoyGrpc { cluster_name: cluster.to_owned(), authority: authority.to_owned(), ..EnvoyGrpc::default() };
-    GrpcService {
-        target_specifier: Some(TargetSpecifier::EnvoyGrpc(target)),
-        timeout: seconds(60),
-        ..GrpcService::default()
-    }
+    let target = message!(EnvoyGrpc { cluster_name: cluster.to_owned(), authority: authority.to_owned() });
+    message!(GrpcService { target_specifier: Some(TargetSpecifier::EnvoyGrpc(target)), timeout: seconds(60) })
 }
 
 /// An HTTP authorization service that may set `x-user`, append to `x-group`, and give the client `x-quota`.
 pub(crate) fn http_service(cluster: &str) -> HttpService {
     let http_upstream_type = Some(HttpUpstreamType::Cluster(cluster.to_owned()));
-    HttpService {
-        server_uri: Some(HttpUri { uri: String::new(), timeout: seconds(60), http_upstream_type }),
+    message!(HttpService {
+        server_uri: Some(message!(HttpUri { uri: String::new(), timeout: seconds(60), http_upstream_type })),
         path_prefix: "/check".to_owned(),
-        authorization_response: Some(AuthorizationResponse {
+        authorization_response: Some(message!(AuthorizationResponse {
             allowed_upstream_headers: header_names(&["x-user"]),
             allowed_upstream_headers_to_append: header_names(&["x-group"]),
             allowed_client_headers_on_success: header_names(&["x-quota"]),
-            ..AuthorizationResponse::default()
-        }),
-        ..HttpService::default()
-    }
+        })),
+    })
 }
 
 pub(crate) fn grpc_authz(service: GrpcService) -> ExtAuthz {
-    ExtAuthz { services: Some(Services::GrpcService(service)), ..ExtAuthz::default() }
+    message!(ExtAuthz { services: Some(Services::GrpcService(service)) })
 }
 
 pub(crate) fn http_authz(service: HttpService) -> ExtAuthz {
-    ExtAuthz { services: Some(Services::HttpService(service)), ..ExtAuthz::default() }
+    message!(ExtAuthz { services: Some(Services::HttpService(service)) })
 }

@@ -50,7 +50,7 @@ impl Session {
 
         // Each setting has a 16-bit identifier and a 32-bit value. Unknown ones are ignored.
         let former_window = self.stream_window;
-        for entry in payload.chunks_exact(6) {
+        for entry in payload.as_chunks::<6>().0 {
             let name = u16::from_be_bytes([entry[0], entry[1]]);
             let value = u32::from_be_bytes([entry[2], entry[3], entry[4], entry[5]]);
             match name {

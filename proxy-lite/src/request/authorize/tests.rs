@@ -7,6 +7,7 @@ use weft_proto::envoy::filter::http::ext_authz::ExtAuthz;
 use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::google::protobuf::BoolValue;
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 
 use super::*;
 use crate::filter::tests::support::{grpc_authz, grpc_service, header_names, header_option, http_authz, http_service};
@@ -59,8 +60,8 @@ fn applied(allowed: &Allowed, headers: &[&str]) -> Vec<String> {
 }
 
 fn decide(code: i32, http_response: Option<HttpResponse>) -> Option<Result<Allowed, LocalReply>> {
-    let status = Some(Status { code, ..Status::default() });
-    let message = CheckResponse { status, http_response, dynamic_metadata: None }.encode_to_vec();
+    let status = Some(message!(Status { code }));
+    let message = message!(CheckResponse { status, http_response, dynamic_metadata: None }).encode_to_vec();
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     grpc_decision(&done(200, &["grpc-status: 0"]), &[&[0][..], &length, &message].concat())
 }
@@ -109,7 +110,7 @@ fn a_grpc_service_sees_the_request_in_the_form_of_http2() {
         ("content-length", "3"),
         ("x-a", "1:2,3"),
     ];
-    let expected = HttpRequest {
+    let expected = message!(HttpRequest {
         id: "7".to_owned(),
         method: "PUT".to_owned(),
         path: "/a?b=c:d".to_owned(),
@@ -118,8 +119,7 @@ fn a_grpc_service_sees_the_request_in_the_form_of_http2() {
         size: 3,
         protocol: "HTTP/2".to_owned(),
         headers: headers.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
-        ..HttpRequest::default()
-    };
+    });
     assert_eq!(request.http, Some(expected));
     assert!(request.time.unwrap().seconds.unsigned_abs().abs_diff(before.as_secs()) < 60);
 
@@ -130,7 +130,7 @@ fn a_grpc_service_sees_the_request_in_the_form_of_http2() {
 #[test]
 fn an_http_service_gets_only_the_allowed_headers_and_no_body() {
     let allowed_headers = header_names(&["x-a", "content-length", "upgrade", "accept-encoding"]);
-    let check = check(&ExtAuthz { allowed_headers, ..http_authz(http_service("authz")) });
+    let check = check(&message!(ExtAuthz { allowed_headers, ..http_authz(http_service("authz")) }));
     let sent = [
         "Host: api",
         "Authorization: a",
@@ -203,10 +203,7 @@ fn a_failed_or_damaged_grpc_call_is_no_decision() {
 #[test]
 fn the_status_in_a_grpc_response_decides() {
     let denied = |code| {
-        Some(HttpResponse::DeniedResponse(DeniedHttpResponse {
-            status: Some(HttpStatus { code }),
-            ..Default::default()
-        }))
+        Some(HttpResponse::DeniedResponse(message!(DeniedHttpResponse { status: Some(message!(HttpStatus { code })) })))
     };
     assert_eq!(status(decide(0, None)), Some(Ok(())));
 
@@ -226,8 +223,10 @@ fn the_status_in_a_grpc_response_decides() {
 #[test]
 fn a_grpc_approval_sets_appends_and_removes_headers() {
     #[allow(deprecated)]
-    let appending = |name, value| HeaderValueOption { append: Some(BoolValue { value }), ..header_option(name, "new") };
-    let changes = OkHttpResponse {
+    let appending = |name, value| {
+        message!(HeaderValueOption { append: Some(message!(BoolValue { value })), ..header_option(name, "new") })
+    };
+    let changes = message!(OkHttpResponse {
         headers: vec![
             header_option("A", "new"),
             appending("b", false),
@@ -236,8 +235,7 @@ fn a_grpc_approval_sets_appends_and_removes_headers() {
         ],
         headers_to_remove: ["D", "Host", "content-length"].map(str::to_owned).into(),
         response_headers_to_add: vec![header_option("x-quota", "5")],
-        ..OkHttpResponse::default()
-    };
+    });
     let allowed = decide(0, Some(HttpResponse::OkResponse(changes))).unwrap().unwrap();
 
     assert_eq!(
@@ -257,7 +255,7 @@ fn a_grpc_refusal_loses_the_headers_that_would_change_its_framing() {
         headers.push(header_option(name, "1"));
     }
 
-    let denied = DeniedHttpResponse { status: None, headers, body: "no".to_owned() };
+    let denied = message!(DeniedHttpResponse { status: None, headers, body: "no".to_owned() });
     let reply = decide(PERMISSION_DENIED, Some(HttpResponse::DeniedResponse(denied))).unwrap().err().unwrap();
     assert_eq!(reply.text, "no");
     assert_eq!(text_lines(&reply.headers), ["x-why: 1", "x-raw: 2"]);

@@ -20,6 +20,7 @@ use weft_proto::envoy::rbac::principal::Identifier;
 use weft_proto::envoy::rbac::rbac::Action::Allow;
 use weft_proto::envoy::route::Route;
 use weft_proto::envoy::route::route::Action;
+use weft_proto::message;
 
 use super::harness::{assemble, cluster, route, run, table, to};
 use crate::address::NetAddr;
@@ -148,7 +149,7 @@ fn valid_token() -> String {
 
 /// A listener with the certificate of `spiffe://t/api`.
 fn secured() -> Listener {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.subject_alt_names.push(SanType::URI("spiffe://t/api".try_into().unwrap()));
     let pem = params.self_signed(&key).unwrap().pem();
@@ -241,8 +242,9 @@ fn jwts_are_verified_by_the_system_clock_before_rbac() {
 #[test]
 fn a_gateway_requires_a_jwt_on_some_routes_and_removes_claim_headers_on_all() {
     let filters = || vec![settings(any(&required_jwts(&[provider("a")]))).unwrap()];
-    let requirement =
-        PerRouteConfig { requirement_specifier: Some(RequirementSpecifier::RequirementName("route".to_owned())) };
+    let requirement = message!(PerRouteConfig {
+        requirement_specifier: Some(RequirementSpecifier::RequirementName("route".to_owned())),
+    });
     let mut route = forwarding();
     route.typed_per_filter_config.insert("envoy.filters.http.jwt_authn".to_owned(), any(&requirement));
 
@@ -258,8 +260,9 @@ fn a_gateway_requires_a_jwt_on_some_routes_and_removes_claim_headers_on_all() {
 #[test]
 fn address_lists_believe_only_trusted_proxies() {
     let policies = [("p", Identifier::RemoteIp(network("127.0.1.0", 24)), ANY_REQUEST)];
-    let per_route = RbacPerRoute { rbac: Some(Rbac { rules: Some(rbac(Allow, &policies)), ..Rbac::default() }) };
-    let route = Route { typed_per_filter_config: [(RBAC.to_owned(), any(&per_route))].into(), ..forwarding() };
+    let per_route = message!(RbacPerRoute { rbac: Some(message!(Rbac { rules: Some(rbac(Allow, &policies)) })) });
+    let route =
+        message!(Route { typed_per_filter_config: [(RBAC.to_owned(), any(&per_route))].into(), ..forwarding() });
 
     for (hops, address, header, expected) in [
         (0, [127, 0, 1, 1], "x-forwarded-for: 127.0.2.1", FORWARDED),

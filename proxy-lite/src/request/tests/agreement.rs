@@ -32,6 +32,7 @@ use weft_proto::envoy::route::{
     RouteConfiguration, RouteMatch,
 };
 use weft_proto::google::protobuf::BoolValue;
+use weft_proto::message;
 use weft_proto::{Message as _, any, envoy};
 use weft_testkit::{Process, SMALL_ENVOY, envoy_binary};
 
@@ -65,26 +66,26 @@ impl Random {
             MatchPattern::Prefix(text.clone()),
             MatchPattern::Suffix(text.clone()),
             MatchPattern::Contains(text),
-            MatchPattern::SafeRegex(RegexMatcher { regex, ..RegexMatcher::default() }),
+            MatchPattern::SafeRegex(message!(RegexMatcher { regex })),
         ]);
         let ignore_case = !matches!(pattern, MatchPattern::SafeRegex(_)) && self.one_in(3);
-        StringMatcher { ignore_case, match_pattern: Some(pattern) }
+        message!(StringMatcher { ignore_case, match_pattern: Some(pattern) })
     }
 
     fn header(&mut self) -> HeaderMatcher {
         let specifiers = [
             None,
             Some(HeaderMatchSpecifier::PresentMatch(self.one_in(2))),
-            Some(HeaderMatchSpecifier::RangeMatch(Int64Range { start: 2, end: 16 })),
+            Some(HeaderMatchSpecifier::RangeMatch(message!(Int64Range { start: 2, end: 16 }))),
             Some(HeaderMatchSpecifier::StringMatch(self.text())),
             Some(HeaderMatchSpecifier::StringMatch(self.text())),
         ];
-        HeaderMatcher {
+        message!(HeaderMatcher {
             name: self.of(&["x", "Y", ":method", ":path", "cookie", "host"]).to_owned(),
             invert_match: self.one_in(3),
             treat_missing_header_as_empty: self.one_in(3),
             header_match_specifier: self.of(&specifiers),
-        }
+        })
     }
 
     fn matching(&mut self) -> RouteMatch {
@@ -94,47 +95,49 @@ impl Random {
             PathSpecifier::Prefix(self.of(&["/a", "/a/", "/A", ""]).to_owned()),
             PathSpecifier::Path(self.of(&["/a", "/a/b", "/B"]).to_owned()),
             PathSpecifier::PathSeparatedPrefix(self.of(&["/a", "/a/b"]).to_owned()),
-            PathSpecifier::SafeRegex(RegexMatcher { regex, ..RegexMatcher::default() }),
+            PathSpecifier::SafeRegex(message!(RegexMatcher { regex })),
         ];
         let parameters = [
             None,
             Some(QueryParameterMatchSpecifier::PresentMatch(self.one_in(2))),
             Some(QueryParameterMatchSpecifier::StringMatch(self.text())),
         ];
-        let parameter = QueryParameterMatcher {
+        let parameter = message!(QueryParameterMatcher {
             name: self.of(&["x", "y"]).to_owned(),
             query_parameter_match_specifier: self.of(&parameters),
-        };
-        let cookie =
-            CookieMatcher { name: "c".to_owned(), string_match: Some(self.text()), invert_match: self.one_in(2) };
-        RouteMatch {
+        });
+        let cookie = message!(CookieMatcher {
+            name: "c".to_owned(),
+            string_match: Some(self.text()),
+            invert_match: self.one_in(2),
+        });
+        message!(RouteMatch {
             path_specifier: Some(self.of(&paths)),
-            case_sensitive: self.one_in(3).then_some(BoolValue { value: false }),
+            case_sensitive: self.one_in(3).then_some(message!(BoolValue { value: false })),
             headers: if self.one_in(2) { vec![self.header()] } else { vec![] },
             query_parameters: if self.one_in(4) { vec![parameter] } else { vec![] },
             cookies: if self.one_in(5) { vec![cookie] } else { vec![] },
-            ..RouteMatch::default()
-        }
+        })
     }
 
     fn rewrite(&mut self) -> RegexMatchAndSubstitute {
         let pattern = self.of(&["a", "^/(a|b)/?", "(.)(.)", "x*", "/"]).to_owned();
-        RegexMatchAndSubstitute {
-            pattern: Some(RegexMatcher { regex: pattern, ..RegexMatcher::default() }),
+        message!(RegexMatchAndSubstitute {
+            pattern: Some(message!(RegexMatcher { regex: pattern })),
             substitution: self.of(&["/", "/n", r"\1", r"/\2\1", r"\0\\", "/x?y="]).to_owned(),
-        }
+        })
     }
 
     fn action(&mut self) -> Action {
-        let body = DataSource { specifier: Some(Body::InlineString("busy".to_owned())), ..DataSource::default() };
+        let body = message!(DataSource { specifier: Some(Body::InlineString("busy".to_owned())) });
         let forward = match self.0.random_range(0..4) {
-            0 => RouteAction { prefix_rewrite: self.of(&["/", "/n", "/n/"]).to_owned(), ..to("up") },
-            1 => RouteAction { regex_rewrite: Some(self.rewrite()), ..to("up") },
-            2 => RouteAction {
+            0 => message!(RouteAction { prefix_rewrite: self.of(&["/", "/n", "/n/"]).to_owned(), ..to("up") }),
+            1 => message!(RouteAction { regex_rewrite: Some(self.rewrite()), ..to("up") }),
+            2 => message!(RouteAction {
                 host_rewrite_specifier: Some(HostRewriteSpecifier::HostRewriteLiteral("h:1".to_owned())),
                 append_x_forwarded_host: self.one_in(2),
                 ..to("up")
-            },
+            }),
             _ => to("up"),
         };
         let paths = [
@@ -143,15 +146,16 @@ impl Random {
             Some(PathRewriteSpecifier::PrefixRewrite("/n".to_owned())),
             Some(PathRewriteSpecifier::RegexRewrite(self.rewrite())),
         ];
-        let redirect = RedirectAction {
+        let redirect = message!(RedirectAction {
             host_redirect: self.of(&["", "h"]).to_owned(),
             port_redirect: self.of(&[0, 0, 81]),
             response_code: self.0.random_range(0..5),
             strip_query: self.one_in(3),
             scheme_rewrite_specifier: self.one_in(2).then_some(SchemeRewriteSpecifier::HttpsRedirect(true)),
             path_rewrite_specifier: self.of(&paths),
-        };
-        let respond = DirectResponseAction { status: self.of(&[200, 404, 503]), body: Some(body), body_format: None };
+        });
+        let respond =
+            message!(DirectResponseAction { status: self.of(&[200, 404, 503]), body: Some(body), body_format: None });
         self.of(&[
             Action::Route(forward.clone()),
             Action::Route(forward.clone()),
@@ -173,15 +177,15 @@ impl Random {
             "%ROUTE_NAME%:%REQ(:method):2%",
         ];
         let count = self.0.random_range(0..3);
-        let header = |random: &mut Self| HeaderValueOption {
-            header: Some(HeaderValue {
-                key: random.of(&["x", "Y", "z"]).to_owned(),
-                value: random.of(&VALUES).to_owned(),
-                ..HeaderValue::default()
-            }),
-            append_action: random.0.random_range(0..4),
-            keep_empty_value: random.one_in(4),
-            ..HeaderValueOption::default()
+        let header = |random: &mut Self| {
+            message!(HeaderValueOption {
+                header: Some(message!(HeaderValue {
+                    key: random.of(&["x", "Y", "z"]).to_owned(),
+                    value: random.of(&VALUES).to_owned(),
+                })),
+                append_action: random.0.random_range(0..4),
+                keep_empty_value: random.one_in(4),
+            })
         };
         (0..count).map(|_| header(self)).collect()
     }
@@ -191,15 +195,16 @@ impl Random {
     }
 
     fn table(&mut self) -> RouteConfiguration {
-        let routes = (0..self.0.random_range(1..6)).map(|index| Route {
-            name: format!("route-{index}"),
-            r#match: Some(self.matching()),
-            action: Some(self.action()),
-            request_headers_to_add: self.added(),
-            request_headers_to_remove: self.removed(),
-            response_headers_to_add: self.added(),
-            response_headers_to_remove: self.removed(),
-            ..Route::default()
+        let routes = (0..self.0.random_range(1..6)).map(|index| {
+            message!(Route {
+                name: format!("route-{index}"),
+                r#match: Some(self.matching()),
+                action: Some(self.action()),
+                request_headers_to_add: self.added(),
+                request_headers_to_remove: self.removed(),
+                response_headers_to_add: self.added(),
+                response_headers_to_remove: self.removed(),
+            })
         });
         let mut table = table(routes.collect());
         table.virtual_hosts[0].name = "host".to_owned();
@@ -235,10 +240,10 @@ async fn start_envoy(
 ) -> Process {
     let listeners = tables.iter().enumerate().map(|(index, table)| {
         let path = directory.join(index.to_string()).display().to_string();
-        listener(Pipe { path, mode: 0 }, table)
+        listener(message!(Pipe { path, mode: 0 }), table)
     });
-    let resources = StaticResources { listeners: listeners.collect(), clusters, ..StaticResources::default() };
-    let bootstrap = Bootstrap { static_resources: Some(resources), ..Bootstrap::default() };
+    let resources = message!(StaticResources { listeners: listeners.collect(), clusters });
+    let bootstrap = message!(Bootstrap { static_resources: Some(resources) });
     let file = directory.join("bootstrap.pb");
     std::fs::write(&file, bootstrap.encode_to_vec()).unwrap();
     let mut envoy =
@@ -253,26 +258,23 @@ async fn start_envoy(
 }
 
 fn listener(pipe: Pipe, table: &RouteConfiguration) -> Listener {
-    let router = HttpFilter {
+    let router = message!(HttpFilter {
         name: "envoy.filters.http.router".to_owned(),
         config_type: Some(http_filter::ConfigType::TypedConfig(any(&envoy::filter::http::router::Router::default()))),
-        ..HttpFilter::default()
-    };
-    let manager = HttpConnectionManager {
+    });
+    let manager = message!(HttpConnectionManager {
         stat_prefix: "http".to_owned(),
         route_specifier: Some(RouteSpecifier::RouteConfig(table.clone())),
         http_filters: vec![router],
         server_header_transformation: ServerHeaderTransformation::PassThrough.into(),
-        ..HttpConnectionManager::default()
-    };
+    });
     let config = Some(filter::ConfigType::TypedConfig(any(&manager)));
-    let filter = Filter { name: "http".to_owned(), config_type: config };
-    Listener {
+    let filter = message!(Filter { name: "http".to_owned(), config_type: config });
+    message!(Listener {
         name: pipe.path.clone(),
-        address: Some(Address { address: Some(AddressKind::Pipe(pipe)) }),
-        filter_chains: vec![FilterChain { filters: vec![filter], ..FilterChain::default() }],
-        ..Listener::default()
-    }
+        address: Some(message!(Address { address: Some(AddressKind::Pipe(pipe)) })),
+        filter_chains: vec![message!(FilterChain { filters: vec![filter] })],
+    })
 }
 
 /// The first line, the headers sorted by name, and the body of a message, without what may differ between the proxies.

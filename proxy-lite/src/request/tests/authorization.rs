@@ -12,6 +12,7 @@ use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::envoy::route::DirectResponseAction;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 use weft_proto::{Message as _, any};
 
 use super::harness::{Endpoint, Proxy, address, assemble, cluster, response, route, run, table, to};
@@ -53,7 +54,7 @@ impl GrpcAuthorizer {
             }
             checks.borrow_mut().extend(CheckRequest::decode(&received[5..]).unwrap().attributes);
 
-            let decision = CheckResponse { status: Some(Status { code, ..Status::default() }), ..Default::default() };
+            let decision = message!(CheckResponse { status: Some(message!(Status { code })) });
             let mut body = vec![0, 0, 0, 0, u8::try_from(decision.encoded_len()).unwrap()];
             body.extend(decision.encode_to_vec());
             let mut trailers = http::HeaderMap::new();
@@ -74,7 +75,7 @@ fn proxy(action: Action, services: &[ExtAuthz], endpoints: &[(&str, SocketAddr)]
 }
 
 fn respond() -> Action {
-    Action::DirectResponse(DirectResponseAction { status: 200, ..DirectResponseAction::default() })
+    Action::DirectResponse(message!(DirectResponseAction { status: 200 }))
 }
 
 #[test]
@@ -91,8 +92,9 @@ fn a_route_is_followed_after_an_approval_or_if_a_failed_service_fails_open() {
         ] {
             let application = Endpoint::with_body("ok").await;
             let service = Endpoint::start(move |_| answer.map(|status| response(status, ""))).await;
-            let status_on_error = Some(HttpStatus { code: 502 });
-            let services = [ExtAuthz { failure_mode_allow, status_on_error, ..http_authz(http_service("authz")) }];
+            let status_on_error = Some(message!(HttpStatus { code: 502 }));
+            let services =
+                [message!(ExtAuthz { failure_mode_allow, status_on_error, ..http_authz(http_service("authz")) })];
 
             for action in [Action::Route(to("up")), respond()] {
                 let proxy = proxy(action, &services, &[("up", application.address), ("authz", service.address)]);
@@ -115,7 +117,7 @@ fn each_service_has_to_allow_and_sees_the_changes_of_those_before_it() {
         with_key.authorization_request.get_or_insert_default().headers_to_add = vec![header("x-key", "1")];
         let services = [
             http_authz(http_service("first")),
-            ExtAuthz { allowed_headers: header_names(&["x-user"]), ..http_authz(with_key) },
+            message!(ExtAuthz { allowed_headers: header_names(&["x-user"]), ..http_authz(with_key) }),
         ];
         let endpoints = [("up", application.address), ("first", first.address), ("second", second.address)];
 
@@ -150,7 +152,7 @@ const LOCAL: ([u8; 4], u16) = ([127, 0, 0, 3], 21000);
 
 /// Asks a service about a connection from `web`, with the other settings of `filter`.
 async fn allows_connection(service: &GrpcAuthorizer, filter: ExtAuthz) -> bool {
-    let filter = ExtAuthz { services: grpc_authz(grpc_service("http2", "")).services, ..filter };
+    let filter = message!(ExtAuthz { services: grpc_authz(grpc_service("http2", "")).services, ..filter });
     let clusters = [cluster("http2", &[service.address])];
     let live =
         assemble(&table(vec![route(respond())]), &clusters, vec![settings(any(&filter)).unwrap()], &Stats::default());
@@ -169,7 +171,7 @@ fn a_grpc_service_decides_about_a_connection() {
             [(0, 0, false, true), (0, 7, true, false), (14, 0, false, false), (14, 7, true, true)]
         {
             let service = GrpcAuthorizer::start(grpc_status, code).await;
-            let filter = ExtAuthz { failure_mode_allow, ..ExtAuthz::default() };
+            let filter = message!(ExtAuthz { failure_mode_allow });
             assert_eq!(allows_connection(&service, filter).await, is_allowed, "{grpc_status} {code}");
         }
     });
@@ -181,7 +183,7 @@ fn a_check_names_both_sides_and_has_the_certificate_only_on_request() {
         let pem = "-----BEGIN%20CERTIFICATE-----%0AAQID%0A-----END%20CERTIFICATE-----%0A";
         for (include_peer_certificate, certificate) in [(false, ""), (true, pem)] {
             let service = GrpcAuthorizer::start(0, 0).await;
-            assert!(allows_connection(&service, ExtAuthz { include_peer_certificate, ..ExtAuthz::default() }).await);
+            assert!(allows_connection(&service, message!(ExtAuthz { include_peer_certificate })).await);
 
             let check = service.checks.take().remove(0);
             let source = check.source.unwrap();

@@ -13,6 +13,7 @@ use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::MaxStreamDuration;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, UInt32Value, Value};
+use weft_proto::message;
 use weft_resilience::health::Criteria;
 use weft_resilience::wire::{ClusterPolicy, METADATA, METADATA_KEY};
 
@@ -146,9 +147,11 @@ fn a_grpc_error_counts_for_outlier_detection_without_any_policy() {
             let failing = Endpoint::start(move |_| Some(reply.clone())).await;
             let good = Endpoint::with_body("good").await;
             let outliers =
-                OutlierDetection { max_ejection_percent: Some(UInt32Value { value: 100 }), ..Default::default() };
-            let proxy =
-                proxy(Cluster { outlier_detection: Some(outliers), ..cluster("up", &[failing.address, good.address]) });
+                message!(OutlierDetection { max_ejection_percent: Some(message!(UInt32Value { value: 100 })) });
+            let proxy = proxy(message!(Cluster {
+                outlier_detection: Some(outliers),
+                ..cluster("up", &[failing.address, good.address])
+            }));
 
             for _ in 0..20 {
                 proxy.ask(&POST.replace("host: c", "host: c\r\ncontent-type: application/grpc")).await;
@@ -186,15 +189,14 @@ fn caller(endpoints: &[SocketAddr]) -> Proxy {
 }
 
 fn with_policy(policy: &ClusterPolicy, endpoints: &[SocketAddr]) -> Proxy {
-    let json = Value { kind: Some(Kind::StringValue(serde_json::to_string(policy).unwrap())) };
+    let json = message!(Value { kind: Some(Kind::StringValue(serde_json::to_string(policy).unwrap())) });
     let fields = [(METADATA_KEY.to_owned(), json)].into();
-    let metadata =
-        Metadata { filter_metadata: [(METADATA.to_owned(), Struct { fields })].into(), ..Default::default() };
-    proxy(Cluster { metadata: Some(metadata), ..cluster("up", endpoints) })
+    let metadata = message!(Metadata { filter_metadata: [(METADATA.to_owned(), message!(Struct { fields }))].into() });
+    proxy(message!(Cluster { metadata: Some(metadata), ..cluster("up", endpoints) }))
 }
 
 fn proxy(cluster: Cluster) -> Proxy {
-    let any_deadline = MaxStreamDuration { grpc_timeout_header_max: Some(Default::default()), ..Default::default() };
-    let action = RouteAction { max_stream_duration: Some(any_deadline), ..to("up") };
+    let any_deadline = message!(MaxStreamDuration { grpc_timeout_header_max: Some(Default::default()) });
+    let action = message!(RouteAction { max_stream_duration: Some(any_deadline), ..to("up") });
     Proxy::with_clusters(&table(vec![route(Action::Route(action))]), &[cluster])
 }

@@ -12,6 +12,7 @@ use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::route::Route;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::google::protobuf;
+use weft_proto::message;
 
 use super::harness::{Endpoint, Proxy, route, run, table, to, until};
 
@@ -19,10 +20,11 @@ use super::harness::{Endpoint, Proxy, route, run, table, to, until};
 fn requests_are_delayed_and_aborted() {
     run(async {
         let endpoint = Endpoint::with_body("ok").await;
-        let percentage = Some(FractionalPercent { numerator: 100, ..FractionalPercent::default() });
-        let time = protobuf::Duration { seconds: 0, nanos: 50_000_000 };
-        let delay = FaultDelay { percentage, fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(time)) };
-        let abort = |error_type| FaultAbort { percentage, error_type: Some(error_type), ..FaultAbort::default() };
+        let percentage = Some(message!(FractionalPercent { numerator: 100 }));
+        let time = message!(protobuf::Duration { seconds: 0, nanos: 50_000_000 });
+        let delay =
+            message!(FaultDelay { percentage, fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(time)) });
+        let abort = |error_type| message!(FaultAbort { percentage, error_type: Some(error_type) });
         let http = Some(abort(ErrorType::HttpStatus(418)));
         let grpc = Some(abort(ErrorType::GrpcStatus(5)));
         for (delay, abort, kind, wanted) in [
@@ -31,9 +33,9 @@ fn requests_are_delayed_and_aborted() {
             (Some(delay), http, "application/grpc", "grpc-status: 2\r\ngrpc-message: fault filter abort\r\n"),
             (None, grpc, "application/grpc", "grpc-status: 5\r\n"),
         ] {
-            let faults = HttpFault { delay, abort, ..HttpFault::default() };
+            let faults = message!(HttpFault { delay, abort });
             let config = [("envoy.filters.http.fault".to_owned(), any(&faults))].into();
-            let route = Route { typed_per_filter_config: config, ..route(Action::Route(to("up"))) };
+            let route = message!(Route { typed_per_filter_config: config, ..route(Action::Route(to("up"))) });
             let proxy = Proxy::new(&table(vec![route]), &[("up", &[endpoint.address])]);
             let begun = Instant::now();
             let response = proxy.ask(&format!("GET /a HTTP/1.1\r\nhost: a\r\ncontent-type: {kind}\r\n\r\n")).await;
@@ -47,19 +49,17 @@ fn requests_are_delayed_and_aborted() {
 #[test]
 fn a_client_that_leaves_during_a_delay_gets_no_response() {
     run(async {
-        let percentage = Some(FractionalPercent { numerator: 100, ..FractionalPercent::default() });
-        let time = protobuf::Duration { seconds: 60, nanos: 0 };
-        let faults = HttpFault {
-            delay: Some(FaultDelay { percentage, fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(time)) }),
-            abort: Some(FaultAbort {
+        let percentage = Some(message!(FractionalPercent { numerator: 100 }));
+        let time = message!(protobuf::Duration { seconds: 60, nanos: 0 });
+        let faults = message!(HttpFault {
+            delay: Some(message!(FaultDelay {
                 percentage,
-                error_type: Some(ErrorType::HttpStatus(418)),
-                ..FaultAbort::default()
-            }),
-            ..HttpFault::default()
-        };
+                fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(time)),
+            })),
+            abort: Some(message!(FaultAbort { percentage, error_type: Some(ErrorType::HttpStatus(418)) })),
+        });
         let config = [("envoy.filters.http.fault".to_owned(), any(&faults))].into();
-        let route = Route { typed_per_filter_config: config, ..route(Action::Route(to("up"))) };
+        let route = message!(Route { typed_per_filter_config: config, ..route(Action::Route(to("up"))) });
         let proxy = Proxy::new(&table(vec![route]), &[]);
         let client = proxy.send("GET /a HTTP/1.1\r\nhost: a\r\n\r\n").await;
         until(async || proxy.stats("http.*rq_active").ends_with(": 1\n")).await;

@@ -34,6 +34,7 @@ use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::ClusterSpecifier;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost};
+use weft_proto::message;
 use weft_proto::{Message as _, any};
 
 use crate::config::{Kind, Resource, Resources};
@@ -230,56 +231,50 @@ async fn connect() -> (TcpStream, Conn, Rc<Caller>) {
 
 /// A route table with these routes.
 pub(super) fn table(routes: Vec<Route>) -> RouteConfiguration {
-    let host = VirtualHost { domains: vec!["*".to_owned()], routes, ..VirtualHost::default() };
-    RouteConfiguration { virtual_hosts: vec![host], ..RouteConfiguration::default() }
+    let host = message!(VirtualHost { domains: vec!["*".to_owned()], routes });
+    message!(RouteConfiguration { virtual_hosts: vec![host] })
 }
 
 /// A route for the paths that begin with `/a`.
 pub(super) fn route(action: Action) -> Route {
-    let any = RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/a".to_owned())), ..RouteMatch::default() };
-    Route { name: "n".to_owned(), r#match: Some(any), action: Some(action), ..Route::default() }
+    let any = message!(RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/a".to_owned())) });
+    message!(Route { name: "n".to_owned(), r#match: Some(any), action: Some(action) })
 }
 
 /// Forwards requests to a cluster.
 pub(super) fn to(cluster: &str) -> RouteAction {
-    RouteAction { cluster_specifier: Some(ClusterSpecifier::Cluster(cluster.to_owned())), ..RouteAction::default() }
+    message!(RouteAction { cluster_specifier: Some(ClusterSpecifier::Cluster(cluster.to_owned())) })
 }
 
 pub(super) fn address(address: SocketAddr) -> Address {
-    let socket = SocketAddress {
+    let socket = message!(SocketAddress {
         address: address.ip().to_string(),
         port_specifier: Some(PortSpecifier::PortValue(address.port().into())),
-        ..SocketAddress::default()
-    };
-    Address { address: Some(AddressKind::SocketAddress(socket)) }
+    });
+    message!(Address { address: Some(AddressKind::SocketAddress(socket)) })
 }
 
 fn listener(filters: Vec<String>) -> Listener {
-    let separate = filters.into_iter().map(|name| HttpFilter {
-        name,
-        config_type: Some(http_filter::ConfigType::ConfigDiscovery(Default::default())),
-        ..HttpFilter::default()
+    let separate = filters.into_iter().map(|name| {
+        message!(HttpFilter { name, config_type: Some(http_filter::ConfigType::ConfigDiscovery(Default::default())) })
     });
-    let faults = HttpFilter {
+    let faults = message!(HttpFilter {
         name: "envoy.filters.http.fault".to_owned(),
         config_type: Some(http_filter::ConfigType::TypedConfig(any(&HttpFault::default()))),
-        ..HttpFilter::default()
-    };
-    let router = HttpFilter { name: "envoy.filters.http.router".to_owned(), ..HttpFilter::default() };
-    let manager = HttpConnectionManager {
-        route_specifier: Some(RouteSpecifier::Rds(Rds { route_config_name: "routes".to_owned(), ..Rds::default() })),
+    });
+    let router = message!(HttpFilter { name: "envoy.filters.http.router".to_owned() });
+    let manager = message!(HttpConnectionManager {
+        route_specifier: Some(RouteSpecifier::Rds(message!(Rds { route_config_name: "routes".to_owned() }))),
         http_filters: separate.chain([faults, router]).collect(),
-        upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() }],
-        ..HttpConnectionManager::default()
-    };
+        upgrade_configs: vec![message!(UpgradeConfig { upgrade_type: "websocket".to_owned() })],
+    });
     let config = Some(filter::ConfigType::TypedConfig(any(&manager)));
-    let filter = Filter { name: "http".to_owned(), config_type: config };
-    Listener {
+    let filter = message!(Filter { name: "http".to_owned(), config_type: config });
+    message!(Listener {
         name: "listener".to_owned(),
         address: Some(address(([127, 0, 0, 1], 1).into())),
-        filter_chains: vec![FilterChain { filters: vec![filter], ..FilterChain::default() }],
-        ..Listener::default()
-    }
+        filter_chains: vec![message!(FilterChain { filters: vec![filter] })],
+    })
 }
 
 /// A static cluster. Clusters whose name begins with `http2` speak HTTP/2.
@@ -289,32 +284,29 @@ pub(super) fn cluster(name: &str, endpoints: &[SocketAddr]) -> Cluster {
     } else {
         ProtocolConfig::HttpProtocolOptions(Http1ProtocolOptions::default())
     };
-    let explicit = ExplicitHttpConfig { protocol_config: Some(protocol) };
-    let options = HttpProtocolOptions {
+    let explicit = message!(ExplicitHttpConfig { protocol_config: Some(protocol) });
+    let options = message!(HttpProtocolOptions {
         upstream_protocol_options: Some(UpstreamProtocolOptions::ExplicitHttpConfig(explicit)),
-        ..HttpProtocolOptions::default()
+    });
+    let endpoint = |endpoint: &SocketAddr| {
+        message!(LbEndpoint {
+            host_identifier: Some(HostIdentifier::Endpoint(message!(WireEndpoint {
+                address: Some(address(*endpoint)),
+            }))),
+        })
     };
-    let endpoint = |endpoint: &SocketAddr| LbEndpoint {
-        host_identifier: Some(HostIdentifier::Endpoint(WireEndpoint {
-            address: Some(address(*endpoint)),
-            ..WireEndpoint::default()
-        })),
-        ..LbEndpoint::default()
-    };
-    let locality = LocalityLbEndpoints { lb_endpoints: endpoints.iter().map(endpoint).collect(), ..Default::default() };
-    Cluster {
+    let locality = message!(LocalityLbEndpoints { lb_endpoints: endpoints.iter().map(endpoint).collect() });
+    message!(Cluster {
         name: name.to_owned(),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Static.into())),
-        load_assignment: Some(ClusterLoadAssignment {
+        load_assignment: Some(message!(ClusterLoadAssignment {
             cluster_name: name.to_owned(),
             endpoints: vec![locality],
-            ..ClusterLoadAssignment::default()
-        }),
+        })),
         typed_extension_protocol_options: [(
             "envoy.extensions.upstreams.http.v3.HttpProtocolOptions".to_owned(),
             any(&options),
         )]
         .into(),
-        ..Cluster::default()
-    }
+    })
 }

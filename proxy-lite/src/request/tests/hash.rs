@@ -6,6 +6,7 @@ use weft_proto::envoy::route::route_action::{ClusterSpecifier, HashPolicy};
 use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpecifier};
 use weft_proto::envoy::route::{RouteAction, WeightedCluster};
 use weft_proto::google::protobuf::{BoolValue, Duration, UInt32Value};
+use weft_proto::message;
 
 use super::harness::{Endpoint, Proxy, route, run, table};
 
@@ -14,22 +15,21 @@ fn a_client_stays_with_its_cluster_by_the_cookie_that_the_proxy_sets() {
     run(async {
         let one = Endpoint::with_body("one").await;
         let other = Endpoint::with_body("other").await;
-        let cookie = Cookie { name: "sid".to_owned(), ttl: Some(Duration::default()), ..Cookie::default() };
-        let cluster = |name: &str| ClusterWeight {
-            name: name.to_owned(),
-            weight: Some(UInt32Value { value: 1 }),
-            ..ClusterWeight::default()
+        let cookie = message!(Cookie { name: "sid".to_owned(), ttl: Some(Duration::default()) });
+        let cluster = |name: &str| {
+            message!(ClusterWeight { name: name.to_owned(), weight: Some(message!(UInt32Value { value: 1 })) })
         };
-        let clusters = WeightedCluster {
+        let clusters = message!(WeightedCluster {
             clusters: vec![cluster("one"), cluster("other")],
-            random_value_specifier: Some(RandomValueSpecifier::UseHashPolicy(BoolValue { value: true })),
-            ..WeightedCluster::default()
-        };
-        let action = RouteAction {
+            random_value_specifier: Some(RandomValueSpecifier::UseHashPolicy(message!(BoolValue { value: true }))),
+        });
+        let action = message!(RouteAction {
             cluster_specifier: Some(ClusterSpecifier::WeightedClusters(clusters)),
-            hash_policy: vec![HashPolicy { terminal: false, policy_specifier: Some(PolicySpecifier::Cookie(cookie)) }],
-            ..RouteAction::default()
-        };
+            hash_policy: vec![message!(HashPolicy {
+                terminal: false,
+                policy_specifier: Some(PolicySpecifier::Cookie(cookie)),
+            })],
+        });
         let table = table(vec![route(Action::Route(action))]);
         let proxy = Proxy::new(&table, &[("one", &[one.address]), ("other", &[other.address])]);
         for _ in 0..20 {

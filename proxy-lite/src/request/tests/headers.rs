@@ -10,12 +10,13 @@ use weft_proto::envoy::route::weighted_cluster::ClusterWeight;
 use weft_proto::envoy::route::{DirectResponseAction, RedirectAction};
 use weft_proto::envoy::route::{Route, RouteAction, WeightedCluster};
 use weft_proto::google::protobuf::UInt32Value;
+use weft_proto::message;
 
 use super::harness::{Endpoint, Proxy, route, run, table, to};
 
 fn add(name: &str, value: &str, action: HeaderAppendAction) -> HeaderValueOption {
-    let header = HeaderValue { key: name.to_owned(), value: value.to_owned(), ..HeaderValue::default() };
-    HeaderValueOption { header: Some(header), append_action: action.into(), ..HeaderValueOption::default() }
+    let header = message!(HeaderValue { key: name.to_owned(), value: value.to_owned() });
+    message!(HeaderValueOption { header: Some(header), append_action: action.into() })
 }
 
 /// The lines of a message that do not differ from request to request.
@@ -37,23 +38,20 @@ fn each_level_changes_the_headers_in_its_turn() {
             (AddIfAbsent, true, &["x: cluster"]),
         ] {
             let x = |level: &str| vec![add("x", level, action)];
-            let cluster = ClusterWeight {
+            let cluster = message!(ClusterWeight {
                 name: "up".to_owned(),
-                weight: Some(UInt32Value { value: 1 }),
+                weight: Some(message!(UInt32Value { value: 1 })),
                 request_headers_to_add: x("cluster"),
                 response_headers_to_add: x("cluster"),
-                ..ClusterWeight::default()
-            };
-            let clusters = WeightedCluster { clusters: vec![cluster], ..WeightedCluster::default() };
-            let forward = RouteAction {
-                cluster_specifier: Some(ClusterSpecifier::WeightedClusters(clusters)),
-                ..RouteAction::default()
-            };
-            let route = Route {
+            });
+            let clusters = message!(WeightedCluster { clusters: vec![cluster] });
+            let forward =
+                message!(RouteAction { cluster_specifier: Some(ClusterSpecifier::WeightedClusters(clusters)) });
+            let route = message!(Route {
                 request_headers_to_add: x("route"),
                 response_headers_to_add: x("route"),
                 ..route(Action::Route(forward))
-            };
+            });
             let mut table = table(vec![route]);
             table.most_specific_header_mutations_wins = route_wins;
             (table.request_headers_to_add, table.response_headers_to_add) = (x("table"), x("table"));
@@ -73,13 +71,13 @@ fn each_level_changes_the_headers_in_its_turn() {
 fn requests_and_responses_are_changed_as_in_envoy() {
     run(async {
         let endpoint = Endpoint::with_body("").await;
-        let forward = RouteAction {
+        let forward = message!(RouteAction {
             prefix_rewrite: "/new".to_owned(),
             host_rewrite_specifier: Some(HostRewriteSpecifier::HostRewriteLiteral("h:1".to_owned())),
             append_x_forwarded_host: true,
             ..to("up")
-        };
-        let route = Route {
+        });
+        let route = message!(Route {
             request_headers_to_add: vec![
                 add("first", "%REQ(x)%", AppendIfExistsOrAdd),
                 add("removed", "a%REQ(gone)%b 50%%", AppendIfExistsOrAdd),
@@ -94,7 +92,7 @@ fn requests_and_responses_are_changed_as_in_envoy() {
                 add("path", "%REQ(:path)% %REQ(known)%", AppendIfExistsOrAdd),
             ],
             ..route(Action::Route(forward))
-        };
+        });
         let proxy = Proxy::new(&table(vec![route]), &[("up", &[endpoint.address])]);
         let request = "GET /a/b?q HTTP/1.1\r\nhost: c\r\nx: 1\r\nX: 2\r\ngone: 3\r\nx-forwarded-host: z\r\n\r\n";
         let response = proxy.ask(request).await;
@@ -123,18 +121,19 @@ fn requests_and_responses_are_changed_as_in_envoy() {
 #[test]
 fn local_replies_get_the_headers_of_their_route() {
     run(async {
-        let changed = |action| Route {
-            response_headers_to_add: vec![
-                add("path", "%REQ(:path)%", AppendIfExistsOrAdd),
-                add("content-type", "text/html", AppendIfExistsOrAdd),
-            ],
-            response_headers_to_remove: vec!["location".to_owned()],
-            ..route(action)
+        let changed = |action| {
+            message!(Route {
+                response_headers_to_add: vec![
+                    add("path", "%REQ(:path)%", AppendIfExistsOrAdd),
+                    add("content-type", "text/html", AppendIfExistsOrAdd),
+                ],
+                response_headers_to_remove: vec!["location".to_owned()],
+                ..route(action)
+            })
         };
-        let body =
-            DataSource { specifier: Some(Specifier::InlineString("<b>100%</b>\n".to_owned())), ..Default::default() };
-        let respond = |status| DirectResponseAction { status, body: Some(body.clone()), body_format: None };
-        let redirect = RedirectAction { host_redirect: "h".to_owned(), ..RedirectAction::default() };
+        let body = message!(DataSource { specifier: Some(Specifier::InlineString("<b>100%</b>\n".to_owned())) });
+        let respond = |status| message!(DirectResponseAction { status, body: Some(body.clone()), body_format: None });
+        let redirect = message!(RedirectAction { host_redirect: "h".to_owned() });
         for (action, more, wanted) in [
             (
                 Action::DirectResponse(respond(503)),

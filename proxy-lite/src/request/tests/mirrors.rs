@@ -7,6 +7,7 @@ use weft_proto::envoy::route::RouteAction;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::RequestMirrorPolicy;
 use weft_proto::google::protobuf;
+use weft_proto::message;
 
 use super::harness::{Endpoint, Proxy, cluster, route, run, table, to, until};
 
@@ -16,15 +17,17 @@ fn a_mirror_gets_copies_and_does_not_touch_the_client() {
         let endpoint = Endpoint::with_body("ok").await;
         let mirror = Endpoint::with_body("no").await;
         let broken = Endpoint::start(|_| None).await;
-        let policy = |cluster: &str| RequestMirrorPolicy { cluster: cluster.to_owned(), ..Default::default() };
-        let header = HeaderValue { key: "x-mirror".to_owned(), value: "%REQ(:path)%".to_owned(), ..Default::default() };
-        let append = HeaderValueOption { header: Some(header), ..HeaderValueOption::default() };
-        let marked = RequestMirrorPolicy {
-            request_headers_mutations: vec![HeaderMutation { action: Some(header_mutation::Action::Append(append)) }],
+        let policy = |cluster: &str| message!(RequestMirrorPolicy { cluster: cluster.to_owned() });
+        let header = message!(HeaderValue { key: "x-mirror".to_owned(), value: "%REQ(:path)%".to_owned() });
+        let append = message!(HeaderValueOption { header: Some(header) });
+        let marked = message!(RequestMirrorPolicy {
+            request_headers_mutations: vec![message!(HeaderMutation {
+                action: Some(header_mutation::Action::Append(append)),
+            })],
             ..policy("mirror")
-        };
+        });
         let policies = vec![marked, policy("broken"), policy("unknown")];
-        let action = RouteAction { request_mirror_policies: policies, ..to("up") };
+        let action = message!(RouteAction { request_mirror_policies: policies, ..to("up") });
         let endpoints = [endpoint.address, mirror.address, broken.address];
         let clusters = ["up", "mirror", "broken"].into_iter().zip(endpoints.chunks(1)).collect::<Vec<_>>();
         let proxy = Proxy::new(&table(vec![route(Action::Route(action))]), &clusters);
@@ -55,16 +58,15 @@ fn the_copy_of_a_stream_ends_and_is_no_failure_of_the_mirror() {
         let stream = "HTTP/1.1 200 X\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n";
         let endpoint = Endpoint::with_body("ok").await;
         let mirror = Endpoint::start(|_| Some(stream.to_owned())).await;
-        let policy = RequestMirrorPolicy { cluster: "mirror".to_owned(), ..Default::default() };
-        let action = RouteAction {
-            timeout: Some(protobuf::Duration { seconds: 0, nanos: 50_000_000 }),
+        let policy = message!(RequestMirrorPolicy { cluster: "mirror".to_owned() });
+        let action = message!(RouteAction {
+            timeout: Some(message!(protobuf::Duration { seconds: 0, nanos: 50_000_000 })),
             request_mirror_policies: vec![policy],
             ..to("up")
-        };
-        let one = |value| Some(protobuf::UInt32Value { value });
-        let outliers =
-            OutlierDetection { consecutive_5xx: one(1), max_ejection_percent: one(100), ..OutlierDetection::default() };
-        let mirrors = Cluster { outlier_detection: Some(outliers), ..cluster("mirror", &[mirror.address]) };
+        });
+        let one = |value| Some(message!(protobuf::UInt32Value { value }));
+        let outliers = message!(OutlierDetection { consecutive_5xx: one(1), max_ejection_percent: one(100) });
+        let mirrors = message!(Cluster { outlier_detection: Some(outliers), ..cluster("mirror", &[mirror.address]) });
         let clusters = [cluster("up", &[endpoint.address]), mirrors];
         let proxy = Proxy::with_clusters(&table(vec![route(Action::Route(action))]), &clusters);
         proxy.ask("GET /a HTTP/1.1\r\nhost: a\r\n\r\n").await;

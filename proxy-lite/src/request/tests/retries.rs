@@ -22,28 +22,24 @@ use weft_proto::envoy::route::route_action::HashPolicy;
 use weft_proto::envoy::route::route_action::hash_policy::{Header, PolicySpecifier};
 use weft_proto::envoy::route::{HeaderMatcher, HedgePolicy, RetryPolicy, RouteAction};
 use weft_proto::google::protobuf::{self, UInt32Value};
+use weft_proto::message;
 
 use super::harness::{Endpoint, Proxy, cluster, message, response, route, run, table, to, until};
 
 const GET: &str = "GET /a HTTP/1.1\r\nhost: a\r\n\r\n";
 
 fn policy(retry_on: &str, count: u32) -> RetryPolicy {
-    RetryPolicy {
-        retry_on: retry_on.to_owned(),
-        num_retries: Some(UInt32Value { value: count }),
-        ..RetryPolicy::default()
-    }
+    message!(RetryPolicy { retry_on: retry_on.to_owned(), num_retries: Some(message!(UInt32Value { value: count })) })
 }
 
 /// A policy for `GET` requests only.
 fn of_get(policy: RetryPolicy) -> RetryPolicy {
-    let get = StringMatcher { match_pattern: Some(MatchPattern::Exact("GET".to_owned())), ..Default::default() };
-    let is_get = HeaderMatcher {
+    let get = message!(StringMatcher { match_pattern: Some(MatchPattern::Exact("GET".to_owned())) });
+    let is_get = message!(HeaderMatcher {
         name: ":method".to_owned(),
         header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(get)),
-        ..HeaderMatcher::default()
-    };
-    RetryPolicy { retriable_request_headers: vec![is_get], ..policy }
+    });
+    message!(RetryPolicy { retriable_request_headers: vec![is_get], ..policy })
 }
 
 /// Sends a request to an endpoint that responds to the attempts with these statuses, where 0 closes the connection.
@@ -51,7 +47,7 @@ fn of_get(policy: RetryPolicy) -> RetryPolicy {
 async fn ask(retry_policy: RetryPolicy, plan: &'static [u16], request: &str) -> (String, Vec<String>) {
     let respond = |before: usize| Some(plan[before]).filter(|status| *status > 0).map(|status| response(status, "ok"));
     let endpoint = Endpoint::start(respond).await;
-    let action = Action::Route(RouteAction { retry_policy: Some(retry_policy), ..to("up") });
+    let action = Action::Route(message!(RouteAction { retry_policy: Some(retry_policy), ..to("up") }));
     let proxy = Proxy::new(&table(vec![route(action)]), &[("up", &[endpoint.address])]);
     (proxy.ask(request).await, endpoint.requests())
 }
@@ -105,10 +101,10 @@ fn only_requests_that_fulfil_a_condition_are_retried() {
 #[test]
 fn all_attempts_together_stay_within_the_timeout_of_the_route() {
     run(async {
-        let ms = |ms: i32| Some(protobuf::Duration { seconds: 0, nanos: ms * 1_000_000 });
+        let ms = |ms: i32| Some(message!(protobuf::Duration { seconds: 0, nanos: ms * 1_000_000 }));
         let silent = Endpoint::start(|_| Some(String::new())).await;
-        let policy = RetryPolicy { per_try_timeout: ms(100), ..policy("5xx", 10) };
-        let action = RouteAction { timeout: ms(250), retry_policy: Some(policy), ..to("up") };
+        let policy = message!(RetryPolicy { per_try_timeout: ms(100), ..policy("5xx", 10) });
+        let action = message!(RouteAction { timeout: ms(250), retry_policy: Some(policy), ..to("up") });
         let proxy = Proxy::new(&table(vec![route(Action::Route(action))]), &[("up", &[silent.address])]);
         let begun = Instant::now();
         let response = proxy.ask(GET).await;
@@ -122,9 +118,9 @@ fn all_attempts_together_stay_within_the_timeout_of_the_route() {
 fn the_timeout_of_an_attempt_also_applies_without_retries() {
     run(async {
         let silent = Endpoint::start(|_| Some(String::new())).await;
-        let per_try_timeout = Some(protobuf::Duration { seconds: 0, nanos: 50_000_000 });
-        let policy = of_get(RetryPolicy { per_try_timeout, ..policy("5xx", 1) });
-        let action = RouteAction { retry_policy: Some(policy), ..to("up") };
+        let per_try_timeout = Some(message!(protobuf::Duration { seconds: 0, nanos: 50_000_000 }));
+        let policy = of_get(message!(RetryPolicy { per_try_timeout, ..policy("5xx", 1) }));
+        let action = message!(RouteAction { retry_policy: Some(policy), ..to("up") });
         let proxy = Proxy::new(&table(vec![route(Action::Route(action))]), &[("up", &[silent.address])]);
         let begun = Instant::now();
         let response = proxy.ask(&GET.replace("GET", "POST")).await;
@@ -139,16 +135,16 @@ fn a_body_that_no_second_endpoint_gets_is_not_taken_for_a_request() {
     run(async {
         let released = Rc::new(Notify::new());
         let slow = Endpoint::start_held(Some(Rc::clone(&released)), |_| Some(response(200, "ok"))).await;
-        let per_try_timeout = Some(protobuf::Duration { seconds: 0, nanos: 20_000_000 });
-        let action = RouteAction {
-            retry_policy: Some(RetryPolicy { per_try_timeout, ..policy("5xx", 1) }),
-            hedge_policy: Some(HedgePolicy { hedge_on_per_try_timeout: true, ..HedgePolicy::default() }),
+        let per_try_timeout = Some(message!(protobuf::Duration { seconds: 0, nanos: 20_000_000 }));
+        let action = message!(RouteAction {
+            retry_policy: Some(message!(RetryPolicy { per_try_timeout, ..policy("5xx", 1) })),
+            hedge_policy: Some(message!(HedgePolicy { hedge_on_per_try_timeout: true })),
             ..to("up")
-        };
+        });
         // The circuit breaker refuses the second attempt.
-        let one = Thresholds { max_requests: Some(UInt32Value { value: 1 }), ..Thresholds::default() };
-        let circuit_breakers = Some(CircuitBreakers { thresholds: vec![one], ..CircuitBreakers::default() });
-        let up = Cluster { circuit_breakers, ..cluster("up", &[slow.address]) };
+        let one = message!(Thresholds { max_requests: Some(message!(UInt32Value { value: 1 })) });
+        let circuit_breakers = Some(message!(CircuitBreakers { thresholds: vec![one] }));
+        let up = message!(Cluster { circuit_breakers, ..cluster("up", &[slow.address]) });
         let proxy = Proxy::with_clusters(&table(vec![route(Action::Route(action))]), &[up]);
         let body = GET.replace("/a", "/a?hidden");
         let put = format!("PUT /a HTTP/1.1\r\nhost: a\r\ncontent-length: {}\r\n\r\n{body}", body.len());
@@ -171,26 +167,26 @@ fn a_retry_goes_to_the_next_member_of_an_aggregate_cluster() {
     run(async {
         let bad = Endpoint::start(|_| Some(response(503, "bad"))).await;
         let good = Endpoint::with_body("good").await;
-        let config = ClusterConfig { clusters: vec!["first".to_owned(), "second".to_owned()] };
-        let kind = CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config: Some(any(&config)) };
-        let all = Cluster {
+        let config = message!(ClusterConfig { clusters: vec!["first".to_owned(), "second".to_owned()] });
+        let kind = message!(CustomClusterType {
+            name: "envoy.clusters.aggregate".to_owned(),
+            typed_config: Some(any(&config)),
+        });
+        let all = message!(Cluster {
             name: "all".to_owned(),
             cluster_discovery_type: Some(ClusterDiscoveryType::ClusterType(kind)),
-            ..Cluster::default()
-        };
-        let first = Cluster {
-            common_lb_config: Some(CommonLbConfig {
-                healthy_panic_threshold: Some(Percent { value: 0.0 }),
-                ..CommonLbConfig::default()
-            }),
-            outlier_detection: Some(OutlierDetection {
-                consecutive_5xx: Some(UInt32Value { value: 1 }),
-                max_ejection_percent: Some(UInt32Value { value: 100 }),
-                ..OutlierDetection::default()
-            }),
+        });
+        let first = message!(Cluster {
+            common_lb_config: Some(message!(CommonLbConfig {
+                healthy_panic_threshold: Some(message!(Percent { value: 0.0 })),
+            })),
+            outlier_detection: Some(message!(OutlierDetection {
+                consecutive_5xx: Some(message!(UInt32Value { value: 1 })),
+                max_ejection_percent: Some(message!(UInt32Value { value: 100 })),
+            })),
             ..cluster("first", &[bad.address])
-        };
-        let action = RouteAction { retry_policy: Some(policy("5xx", 1)), ..to("all") };
+        });
+        let action = message!(RouteAction { retry_policy: Some(policy("5xx", 1)), ..to("all") });
         let clusters = [all, first, cluster("second", &[good.address])];
         let proxy = Proxy::with_clusters(&table(vec![route(Action::Route(action))]), &clusters);
         let response = proxy.ask(GET).await;
@@ -206,15 +202,19 @@ fn a_closed_idle_connection_does_not_move_a_user_to_another_endpoint() {
         let endpoint = |body| Endpoint::start(move |before| (before % 2 == 0).then(|| response(200, body)));
         let one = endpoint("one").await;
         let other = endpoint("other").await;
-        let config = retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate {}));
-        let other_host = RetryHostPredicate { config_type: Some(config), ..RetryHostPredicate::default() };
-        let by_user = Header { header_name: "x-user".to_owned(), ..Header::default() };
-        let action = RouteAction {
-            retry_policy: Some(RetryPolicy { retry_host_predicate: vec![other_host], ..policy("5xx", 1) }),
-            hash_policy: vec![HashPolicy { terminal: false, policy_specifier: Some(PolicySpecifier::Header(by_user)) }],
+        let config = retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate::default()));
+        let other_host = message!(RetryHostPredicate { config_type: Some(config) });
+        let by_user = message!(Header { header_name: "x-user".to_owned() });
+        let action = message!(RouteAction {
+            retry_policy: Some(message!(RetryPolicy { retry_host_predicate: vec![other_host], ..policy("5xx", 1) })),
+            hash_policy: vec![message!(HashPolicy {
+                terminal: false,
+                policy_specifier: Some(PolicySpecifier::Header(by_user)),
+            })],
             ..to("up")
-        };
-        let up = Cluster { lb_policy: LbPolicy::RingHash.into(), ..cluster("up", &[one.address, other.address]) };
+        });
+        let up =
+            message!(Cluster { lb_policy: LbPolicy::RingHash.into(), ..cluster("up", &[one.address, other.address]) });
         let proxy = Proxy::with_clusters(&table(vec![route(Action::Route(action))]), &[up]);
         let request = GET.replace("host", "x-user: u\r\nhost");
         let first = proxy.ask(&request).await;
@@ -229,9 +229,9 @@ fn a_closed_idle_connection_does_not_move_a_user_to_another_endpoint() {
 fn a_response_tells_that_a_circuit_breaker_has_refused_the_request() {
     run(async {
         let endpoint = Endpoint::with_body("ok").await;
-        let none = Thresholds { max_requests: Some(UInt32Value { value: 0 }), ..Thresholds::default() };
-        let circuit_breakers = Some(CircuitBreakers { thresholds: vec![none], ..CircuitBreakers::default() });
-        let up = Cluster { circuit_breakers, ..cluster("up", &[endpoint.address]) };
+        let none = message!(Thresholds { max_requests: Some(message!(UInt32Value { value: 0 })) });
+        let circuit_breakers = Some(message!(CircuitBreakers { thresholds: vec![none] }));
+        let up = message!(Cluster { circuit_breakers, ..cluster("up", &[endpoint.address]) });
         let response = Proxy::with_clusters(&table(vec![route(Action::Route(to("up")))]), &[up]).ask(GET).await;
         assert!(response.starts_with("HTTP/1.1 503 ") && response.contains("\r\nx-envoy-overloaded: true\r\n"));
     });

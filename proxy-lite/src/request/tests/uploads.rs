@@ -8,6 +8,7 @@ use tokio::time::timeout;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::{RetryPolicy, RouteAction};
 use weft_proto::google::protobuf;
+use weft_proto::message;
 
 use super::harness::{Proxy, message, route, run, table, to, until};
 
@@ -24,18 +25,18 @@ async fn upload(action: RouteAction, length: usize) -> (Proxy, TcpStream, TcpLis
 fn timeouts_end_a_request_that_the_endpoint_does_not_read() {
     run(async {
         let [short, long] =
-            [(0, 50_000_000), (2, 0)].map(|(seconds, nanos)| Some(protobuf::Duration { seconds, nanos }));
-        let per_try = Some(RetryPolicy { per_try_timeout: short, ..RetryPolicy::default() });
+            [(0, 50_000_000), (2, 0)].map(|(seconds, nanos)| Some(message!(protobuf::Duration { seconds, nanos })));
+        let per_try = Some(message!(RetryPolicy { per_try_timeout: short }));
         for (action, length, text) in [
-            (RouteAction { timeout: short, ..to("http2") }, 70_000, "upstream request timeout"),
-            (RouteAction { retry_policy: per_try, ..to("http2") }, 500_000, "upstream request timeout"),
+            (message!(RouteAction { timeout: short, ..to("http2") }), 70_000, "upstream request timeout"),
+            (message!(RouteAction { retry_policy: per_try, ..to("http2") }), 500_000, "upstream request timeout"),
             // Envoy would not have received this request either.
             (
-                RouteAction {
-                    timeout: Some(protobuf::Duration { seconds: 1, nanos: 0 }),
+                message!(RouteAction {
+                    timeout: Some(message!(protobuf::Duration { seconds: 1, nanos: 0 })),
                     idle_timeout: long,
                     ..to("http2")
-                },
+                }),
                 1 << 30,
                 "stream timeout",
             ),

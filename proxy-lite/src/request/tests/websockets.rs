@@ -6,6 +6,7 @@ use weft_proto::envoy::route::RouteAction;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::UpgradeConfig;
 use weft_proto::google::protobuf::{BoolValue, Duration};
+use weft_proto::message;
 
 use super::harness::{Endpoint, Proxy, message, route, run, table, to};
 
@@ -16,10 +17,11 @@ const REQUEST: &str = "GET /a HTTP/1.1\r\nhost: a\r\nconnection: upgrade\r\nupgr
 fn an_upgrade_is_forwarded_or_refused() {
     run(async {
         let endpoint = Endpoint::start(|_| Some(SWITCHING.to_owned())).await;
-        let switch = |value| UpgradeConfig {
-            upgrade_type: "WebSocket".to_owned(),
-            enabled: Some(BoolValue { value }),
-            ..UpgradeConfig::default()
+        let switch = |value| {
+            message!(UpgradeConfig {
+                upgrade_type: "WebSocket".to_owned(),
+                enabled: Some(message!(BoolValue { value })),
+            })
         };
         for (cluster, upgrade_configs, status) in [
             ("up", vec![], 101),
@@ -27,7 +29,7 @@ fn an_upgrade_is_forwarded_or_refused() {
             ("up", vec![switch(false)], 403),
             ("http2", vec![], 503),
         ] {
-            let action = Action::Route(RouteAction { upgrade_configs, ..to(cluster) });
+            let action = Action::Route(message!(RouteAction { upgrade_configs, ..to(cluster) }));
             let clusters = [("up", [endpoint.address]), ("http2", [endpoint.address])];
             let clusters = clusters.each_ref().map(|(name, endpoints)| (*name, endpoints.as_slice()));
             let proxy = Proxy::new(&table(vec![route(action)]), &clusters);
@@ -43,8 +45,8 @@ fn an_upgrade_is_forwarded_or_refused() {
 fn an_idle_websocket_is_closed() {
     run(async {
         let endpoint = Endpoint::start(|_| Some(SWITCHING.to_owned())).await;
-        let idle_timeout = Some(Duration { seconds: 0, nanos: 50_000_000 });
-        let action = Action::Route(RouteAction { idle_timeout, ..to("up") });
+        let idle_timeout = Some(message!(Duration { seconds: 0, nanos: 50_000_000 }));
+        let action = Action::Route(message!(RouteAction { idle_timeout, ..to("up") }));
         let proxy = Proxy::new(&table(vec![route(action)]), &[("up", &[endpoint.address])]);
         let mut client = proxy.send(REQUEST).await;
         assert_eq!(message(&mut client).await.unwrap(), SWITCHING);
@@ -57,8 +59,8 @@ fn an_idle_websocket_is_closed() {
 fn asking_for_an_upgrade_does_not_lift_the_timeout_of_the_route() {
     run(async {
         let silent = Endpoint::start(|_| Some(String::new())).await;
-        let timeout = Some(Duration { seconds: 0, nanos: 50_000_000 });
-        let action = Action::Route(RouteAction { timeout, ..to("up") });
+        let timeout = Some(message!(Duration { seconds: 0, nanos: 50_000_000 }));
+        let action = Action::Route(message!(RouteAction { timeout, ..to("up") }));
         let proxy = Proxy::new(&table(vec![route(action)]), &[("up", &[silent.address])]);
         let response = tokio::time::timeout(std::time::Duration::from_secs(60), proxy.ask(REQUEST)).await.unwrap();
         assert!(response.ends_with("upstream request timeout"), "{response}");

@@ -5,11 +5,12 @@ use weft_proto::any;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::core::{DataSource, TypedExtensionConfig};
 use weft_proto::envoy::extension::tls::{CertificateValidationContext, Secret, SpiffeCertValidatorConfig, secret};
+use weft_proto::message;
 
 use crate::tls::{Fitness, Leaf, Peer, SecretContent};
 
 fn leaf(params: &CertificateParams) -> Leaf {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     Leaf::from_pem(params.self_signed(&key).unwrap().pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap()
 }
 
@@ -48,12 +49,14 @@ fn an_incomplete_secret_is_rejected() {
     assert_eq!(Leaf::from_pem(&pem, &pem).unwrap_err(), "expected a private key in PEM, found none that is complete");
 
     let trusting = |specifier| {
-        let trusted_ca = Some(DataSource { specifier: Some(specifier), ..DataSource::default() });
-        secret::Type::ValidationContext(CertificateValidationContext { trusted_ca, ..Default::default() })
+        let trusted_ca = Some(message!(DataSource { specifier: Some(specifier) }));
+        secret::Type::ValidationContext(message!(CertificateValidationContext { trusted_ca }))
     };
-    let validator =
-        TypedExtensionConfig { name: String::new(), typed_config: Some(any(&SpiffeCertValidatorConfig::default())) };
-    let no_domains = CertificateValidationContext { custom_validator_config: Some(validator), ..Default::default() };
+    let validator = message!(TypedExtensionConfig {
+        name: String::new(),
+        typed_config: Some(any(&SpiffeCertValidatorConfig::default())),
+    });
+    let no_domains = message!(CertificateValidationContext { custom_validator_config: Some(validator) });
 
     for (content, fault) in [
         (trusting(Specifier::InlineBytes(pem)), None),
@@ -65,7 +68,7 @@ fn an_incomplete_secret_is_rejected() {
         (secret::Type::ValidationContext(no_domains), Some("the certificate validator has no trust domain")),
         (secret::Type::GenericSecret(Default::default()), Some("a secret of this type is not supported")),
     ] {
-        let secret = Secret { name: "roots".to_owned(), r#type: Some(content) };
+        let secret = message!(Secret { name: "roots".to_owned(), r#type: Some(content) });
         assert_eq!(SecretContent::read(&secret).err().as_deref(), fault);
     }
 }

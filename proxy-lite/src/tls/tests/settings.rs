@@ -12,44 +12,39 @@ use weft_proto::envoy::extension::tls::{
     UpstreamTlsContext,
 };
 use weft_proto::google::protobuf::BoolValue;
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use crate::filter::tests::support::exact;
 use crate::tls::{OWN_LEAF, TlsSettings};
 
 fn secret(name: &str) -> SdsSecretConfig {
-    let source = ConfigSource {
-        config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())),
-        ..ConfigSource::default()
-    };
-    SdsSecretConfig { name: name.to_owned(), sds_config: Some(source) }
+    let source =
+        message!(ConfigSource { config_source_specifier: Some(ConfigSourceSpecifier::Ads(Default::default())) });
+    message!(SdsSecretConfig { name: name.to_owned(), sds_config: Some(source) })
 }
 
 /// Verifies peers with the secret `roots`, and expects a name of one of these types.
 fn verifying(types: &[SanType]) -> Option<ValidationContextType> {
-    let names = types.iter().map(|kind| SubjectAltNameMatcher {
-        san_type: (*kind).into(),
-        matcher: Some(exact("api")),
-        ..Default::default()
-    });
-    let context = CertificateValidationContext { match_typed_subject_alt_names: names.collect(), ..Default::default() };
-    Some(ValidationContextType::CombinedValidationContext(CombinedCertificateValidationContext {
+    let names = types
+        .iter()
+        .map(|kind| message!(SubjectAltNameMatcher { san_type: (*kind).into(), matcher: Some(exact("api")) }));
+    let context = message!(CertificateValidationContext { match_typed_subject_alt_names: names.collect() });
+    Some(ValidationContextType::CombinedValidationContext(message!(CombinedCertificateValidationContext {
         default_validation_context: Some(context),
         validation_context_sds_secret_config: Some(secret("roots")),
-        ..Default::default()
-    }))
+    })))
 }
 
 fn common(certificate: &str, validation_context_type: Option<ValidationContextType>) -> Option<CommonTlsContext> {
-    Some(CommonTlsContext {
+    Some(message!(CommonTlsContext {
         tls_certificate_sds_secret_configs: vec![secret(certificate)],
         validation_context_type,
-        ..Default::default()
-    })
+    }))
 }
 
 fn socket(context: Any) -> TransportSocket {
-    TransportSocket { name: "tls".to_owned(), config_type: Some(ConfigType::TypedConfig(context)) }
+    message!(TransportSocket { name: "tls".to_owned(), config_type: Some(ConfigType::TypedConfig(context)) })
 }
 
 #[test]
@@ -65,11 +60,10 @@ fn a_listener_verifies_all_its_clients_or_outside_the_mesh_none() {
         ("site", verifying(&[]), false, all_or_none),
         ("site", verifying(&[SanType::Dns]), true, all_or_none),
     ] {
-        let context = DownstreamTlsContext {
+        let context = message!(DownstreamTlsContext {
             common_tls_context: common(certificate, validation),
-            require_client_certificate: Some(BoolValue { value }),
-            ..Default::default()
-        };
+            require_client_certificate: Some(message!(BoolValue { value })),
+        });
         assert_eq!(TlsSettings::downstream(Some(&socket(any(&context)))).err().as_deref(), fault);
     }
 }
@@ -87,7 +81,7 @@ fn a_cluster_always_verifies_its_endpoints() {
         ("site", None, Some("the TLS context needs a validation_context")),
         ("site", only_secret, Some("this type of validation context is not supported")),
     ] {
-        let context = UpstreamTlsContext { common_tls_context: common(certificate, validation), ..Default::default() };
+        let context = message!(UpstreamTlsContext { common_tls_context: common(certificate, validation) });
         assert_eq!(TlsSettings::upstream(Some(&socket(any(&context)))).err().as_deref(), fault);
     }
 

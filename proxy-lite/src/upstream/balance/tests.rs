@@ -4,21 +4,20 @@ use weft_proto::envoy::cluster::cluster::{LbPolicy, RoundRobinLbConfig, SlowStar
 use weft_proto::envoy::cluster::{Cluster as Wire, OutlierDetection, cluster};
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::google::protobuf;
+use weft_proto::message;
 
 use super::*;
 
 fn cluster(policy: LbPolicy, slow_start: Option<SlowStartConfig>) -> Arc<Cluster> {
-    let round_robin = RoundRobinLbConfig { slow_start_config: slow_start };
-    let wire = Wire {
+    let round_robin = message!(RoundRobinLbConfig { slow_start_config: slow_start });
+    let wire = message!(Wire {
         lb_policy: policy.into(),
         lb_config: Some(cluster::LbConfig::RoundRobinLbConfig(round_robin)),
         load_assignment: Some(ClusterLoadAssignment::default()),
-        outlier_detection: Some(OutlierDetection {
-            max_ejection_percent: Some(protobuf::UInt32Value { value: 100 }),
-            ..OutlierDetection::default()
-        }),
-        ..Wire::default()
-    };
+        outlier_detection: Some(message!(OutlierDetection {
+            max_ejection_percent: Some(message!(protobuf::UInt32Value { value: 100 })),
+        })),
+    });
     Arc::new(Cluster::read(&wire).unwrap())
 }
 
@@ -112,10 +111,8 @@ fn the_next_priority_is_used_when_the_first_one_is_ejected_or_skipped() {
 
 #[test]
 fn a_new_endpoint_gets_few_requests_at_first() {
-    let slow_start = SlowStartConfig {
-        slow_start_window: Some(protobuf::Duration { seconds: 100, nanos: 0 }),
-        ..SlowStartConfig::default()
-    };
+    let slow_start =
+        message!(SlowStartConfig { slow_start_window: Some(message!(protobuf::Duration { seconds: 100, nanos: 0 })) });
     let balance = Balance::new(&cluster(LbPolicy::RoundRobin, Some(slow_start)), &endpoints(&[(1, 0)]), None);
     let weights = [0, 50_000, 200_000].map(|time| balance.weight(0, time));
     assert_eq!(weights, [0.1, 0.5, 1.0]);

@@ -603,11 +603,12 @@ mod tests {
         assert!(check(&settings, &signed("ES512")).is_ok());
         assert!(check(&settings, &signed("ES256")).is_err());
 
-        let made = rcgen::generate_simple_self_signed(vec!["id".to_owned()]).unwrap();
-        let pkcs8 = made.signing_key.serialize_der();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let certificate = rcgen::CertificateParams::new(["id".to_owned()]).unwrap().self_signed(&pair).unwrap();
+        let pkcs8 = pair.serialize_der();
         let key = Elliptic(EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &pkcs8).unwrap());
         let token = key.sign(&json!({"alg": "ES256"}), &json!({"exp": NOW + 10}));
-        assert!(check(&configured(&made.cert.pem(), json!({})), &token).is_ok());
+        assert!(check(&configured(&certificate.pem(), json!({})), &token).is_ok());
     }
 
     #[test]

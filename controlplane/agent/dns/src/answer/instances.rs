@@ -193,7 +193,7 @@ impl Question<'_> {
         // The TXT records leave out the metadata with weft's version, so that three instances fit into a 512-byte
         // answer.
         let shown = node.meta.iter().filter(|(key, _)| *key != WEFT_VERSION_META);
-        shown.map(|(key, value)| record::txt(name, ttl, key, value)).collect()
+        shown.filter_map(|(key, value)| record::txt(name, ttl, key, value)).collect()
     }
 }
 

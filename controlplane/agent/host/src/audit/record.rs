@@ -115,7 +115,7 @@ pub struct Record {
     /// What `object` is in a summary: a path without its parameters.
     pub route: &'static str,
     pub object: String,
-    pub changes: SmallVec<[Change; 1]>,
+    pub changes: SmallVec<Change, 1>,
     pub status: Option<u16>,
     /// The Raft index of the last write that has taken effect.
     pub index: Option<u64>,

@@ -328,9 +328,9 @@ fn a_leaving_server_accepts_its_removal() {
     net.run(Duration::from_secs(10));
     let id = net.servers[2].saved.raft_id;
     net.servers[2].machine.departing = true;
-    for server in 0..2 {
-        net.servers[server].view.retired.insert(id);
-        net.servers[server].view.members.remove(&id);
+    for server in &mut net.servers[..2] {
+        server.view.retired.insert(id);
+        server.view.members.remove(&id);
     }
     net.run(Duration::from_secs(5));
     assert_eq!(net.servers[2].stopped, None);

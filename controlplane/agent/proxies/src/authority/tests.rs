@@ -345,7 +345,11 @@ async fn requests_over_the_rate_limit_are_refused_and_their_leaves_issued_later(
 fn signing_request() -> String {
     let mut params = rcgen::CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
-    params.serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+    params
+        .serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap()
+        .pem()
+        .unwrap()
 }
 
 #[tokio::test]

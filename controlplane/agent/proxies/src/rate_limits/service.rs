@@ -8,6 +8,7 @@ use weft_proto::envoy::core::HeaderValue;
 use weft_proto::envoy::rate_limits::rate_limit_response::Code;
 use weft_proto::envoy::rate_limits::rate_limit_service_server::{RateLimitService, RateLimitServiceServer};
 use weft_proto::envoy::rate_limits::{RateLimitRequest, RateLimitResponse};
+use weft_proto::message;
 use weft_raft::Raft;
 use weft_state::{StateView, Store};
 
@@ -51,12 +52,10 @@ impl RateLimitService for Limiter {
         let service = self.service(domain).ok_or_else(|| Status::permission_denied("the rate limit is unknown"))?;
         let is_allowed = self.leases.take(&service).await;
         let code = if is_allowed { Code::Ok } else { Code::OverLimit };
-        let retry_after =
-            HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned(), ..HeaderValue::default() };
-        Ok(Response::new(RateLimitResponse {
+        let retry_after = message!(HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned() });
+        Ok(Response::new(message!(RateLimitResponse {
             overall_code: code.into(),
             response_headers_to_add: if is_allowed { Vec::new() } else { vec![retry_after] },
-            ..RateLimitResponse::default()
-        }))
+        })))
     }
 }

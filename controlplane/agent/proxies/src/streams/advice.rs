@@ -10,6 +10,7 @@ use weft_proto::envoy::core::HealthStatus;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::endpoint::{ClusterLoadAssignment, LbEndpoint};
 use weft_proto::google::protobuf::UInt32Value;
+use weft_proto::message;
 use weft_xds::set::{Resource, ResourceSet, ResourceType};
 
 /// With this factor, Envoy calls degraded endpoints only if no healthy one is left.
@@ -70,7 +71,7 @@ fn degraded_assignment(set: &ResourceSet, cluster: &str, addresses: &BTreeSet<Op
     }
 
     let policy = assignment.policy.get_or_insert_default();
-    policy.overprovisioning_factor = Some(UInt32Value { value: OVERPROVISIONING_FACTOR });
+    policy.overprovisioning_factor = Some(message!(UInt32Value { value: OVERPROVISIONING_FACTOR }));
     Some(Resource::of(&assignment))
 }
 
@@ -141,24 +142,23 @@ mod tests {
     /// The cluster `api`, with endpoints at the ports 1 to 3.
     fn resources(statuses: [HealthStatus; 3]) -> ResourceSet {
         let lb_endpoints = (1..).zip(statuses).map(|(port, status)| endpoint(port, status)).collect();
-        let policy = Policy { overprovisioning_factor: Some(UInt32Value { value: 100_000 }), ..Policy::default() };
-        let assignment = ClusterLoadAssignment {
+        let policy = message!(Policy { overprovisioning_factor: Some(message!(UInt32Value { value: 100_000 })) });
+        let assignment = message!(ClusterLoadAssignment {
             cluster_name: "api".to_owned(),
-            endpoints: vec![LocalityLbEndpoints { lb_endpoints, ..Default::default() }],
+            endpoints: vec![message!(LocalityLbEndpoints { lb_endpoints })],
             policy: statuses.contains(&Degraded).then_some(policy),
-            ..Default::default()
-        };
+        });
 
         let cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into()));
-        let cluster = Cluster { name: "api".to_owned(), cluster_discovery_type, ..Default::default() };
+        let cluster = message!(Cluster { name: "api".to_owned(), cluster_discovery_type });
         ResourceSet::from_iter([Resource::of(&cluster), Resource::of(&assignment)])
     }
 
     fn endpoint(port: u32, status: HealthStatus) -> LbEndpoint {
         let port_specifier = Some(PortSpecifier::PortValue(port));
-        let socket = core::SocketAddress { address: "10.0.0.1".to_owned(), port_specifier, ..Default::default() };
-        let address = Some(core::Address { address: Some(Address::SocketAddress(socket)) });
-        let host_identifier = Some(HostIdentifier::Endpoint(Endpoint { address, ..Default::default() }));
-        LbEndpoint { host_identifier, health_status: status.into(), ..Default::default() }
+        let socket = message!(core::SocketAddress { address: "10.0.0.1".to_owned(), port_specifier });
+        let address = Some(message!(core::Address { address: Some(Address::SocketAddress(socket)) }));
+        let host_identifier = Some(HostIdentifier::Endpoint(message!(Endpoint { address })));
+        message!(LbEndpoint { host_identifier, health_status: status.into() })
     }
 }

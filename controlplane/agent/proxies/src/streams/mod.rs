@@ -470,6 +470,7 @@ fn identity(state: &State, proxy: &ProxyId) -> Result<ServiceName, StreamRefused
 mod tests {
     use weft_proto::envoy::core::node::UserAgentVersionType;
     use weft_proto::google::protobuf;
+    use weft_proto::message;
 
     use super::*;
 
@@ -481,13 +482,12 @@ mod tests {
             (8.0, "devel", ListenerForm::Advised),
             (7.0, "1.37.0", ListenerForm::Marking),
         ] {
-            let form = protobuf::Value { kind: Some(Value::NumberValue(number)) };
-            let node = envoy::core::Node {
-                metadata: Some(protobuf::Struct { fields: [(LISTENER_FORM.to_owned(), form)].into() }),
+            let form = message!(protobuf::Value { kind: Some(Value::NumberValue(number)) });
+            let node = message!(envoy::core::Node {
+                metadata: Some(message!(protobuf::Struct { fields: [(LISTENER_FORM.to_owned(), form)].into() })),
                 user_agent_name: "envoy".to_owned(),
                 user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion(version.to_owned())),
-                ..envoy::core::Node::default()
-            };
+            });
 
             assert_eq!(proxy_features(&node).listeners, expected, "form {number} with Envoy {version}");
         }

@@ -66,10 +66,10 @@ fn certificates(resource: &Resource) -> Option<Vec<CertificateRow>> {
         return None;
     }
 
-    let source = match Secret::from_slice(resource.body()).ok()?.r#type? {
-        secret::Type::TlsCertificate(certificate) => certificate.certificate_chain?,
-        secret::Type::ValidationContext(context) => context.trusted_ca?,
-        secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_) => return None,
+    let source = match Secret::from_slice(resource.body()).ok()?.r#type {
+        Some(secret::Type::TlsCertificate(certificate)) => certificate.certificate_chain?,
+        Some(secret::Type::ValidationContext(context)) => context.trusted_ca?,
+        Some(_) | None => return None,
     };
     let Specifier::InlineString(pem) = source.specifier? else { return None };
     let parsed = pem.split_inclusive(PEM_END).filter_map(|block| CertificateInfo::from_pem(block).ok());

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::RecursiveRwLock;
 
 use super::db::{Access, Db, Durability};
 use crate::data_dir::DataDir;
@@ -20,7 +20,7 @@ use crate::error::StartError;
 
 pub(crate) struct ReopeningDb {
     /// `None` after the database could not be opened again in any way.
-    open: RwLock<Option<(Db, Access)>>,
+    open: RecursiveRwLock<Option<(Db, Access)>>,
     dir: Arc<DataDir>,
     durability: Durability,
     path: PathBuf,
@@ -39,11 +39,11 @@ impl ReopeningDb {
             }
             opened => (opened?, Access::Write),
         };
-        Ok(Self { open: RwLock::new(Some(open)), path: dir.log(), dir, durability })
+        Ok(Self { open: RecursiveRwLock::new(Some(open)), path: dir.log(), dir, durability })
     }
 
     fn with<T>(&self, needed: Access, work: impl FnOnce(&Db) -> io::Result<T>) -> io::Result<T> {
-        match &*self.open.read_recursive() {
+        match &*self.open.read() {
             Some((_, Access::Read)) if needed == Access::Write => {
                 Err(io::Error::new(io::ErrorKind::StorageFull, "there is no space to open the log for writing"))
             }

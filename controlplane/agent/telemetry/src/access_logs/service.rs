@@ -85,7 +85,7 @@ impl AccessLogService for Receiver {
             while let Some(message) = messages.message().await? {
                 self.receive(&sender, message.log_entries)?;
             }
-            Ok(Response::new(StreamAccessLogsResponse {}))
+            Ok(Response::new(StreamAccessLogsResponse::default()))
         };
         tokio::select! {
             ended = receive => ended,
@@ -96,7 +96,7 @@ impl AccessLogService for Receiver {
 
 impl Sender {
     fn of(call: Request<()>, identifier: Option<Identifier>) -> Result<Self, Status> {
-        let Some(Identifier { node: Some(node), log_name }) = identifier else {
+        let Some(Identifier { node: Some(node), log_name, .. }) = identifier else {
             return Err(Status::invalid_argument("the first message has no identifier with the proxy's node"));
         };
         let log = match log_name.as_str() {
@@ -175,9 +175,7 @@ impl Receiver {
                     self.logs.unknown_keys.note(&view, &service, registration.value.kind);
                 }
             }
-            (Log::Tap | Log::UnknownKeys, Some(LogEntries::TcpLogs(_)))
-            | (Log::PlainCallers | Log::Outside, Some(LogEntries::HttpLogs(_)))
-            | (_, None) => {}
+            (_, Some(_) | None) => {}
         }
         Ok(())
     }

@@ -9,6 +9,7 @@ use weft_model::envoy::LISTENER_FORM;
 use weft_proto::envoy::core::Node;
 use weft_proto::google::protobuf::Value;
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 use weft_proxies::streams::PROXYLESS_FORM;
 
 use super::proxy;
@@ -63,8 +64,8 @@ impl Grpc {
 
 fn node(resolved: &ResolvedProxy) -> Node {
     // The first word tells the agent that this client does not keep the former version of a rejected resource.
-    let mut node = Node { user_agent_name: "weft grpc".to_owned(), ..proxy::node(&resolved.proxy) };
-    let form = Value { kind: Some(Kind::StringValue(PROXYLESS_FORM.to_owned())) };
+    let mut node = message!(Node { user_agent_name: "weft grpc".to_owned(), ..proxy::node(&resolved.proxy) });
+    let form = message!(Value { kind: Some(Kind::StringValue(PROXYLESS_FORM.to_owned())) });
     node.metadata.get_or_insert_default().fields.insert(LISTENER_FORM.to_owned(), form);
     node
 }

@@ -25,6 +25,7 @@ use weft_proto::envoy::core::Node;
 use weft_proto::envoy::core::node::UserAgentVersionType;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 use weft_proxy_lite::{ControlPlane, Predecessor, Settings, StateDir};
 
 use super::client_limits::LimitFlags;
@@ -278,7 +279,7 @@ fn open_state(path: &Path) -> Option<StateDir> {
 
 /// The xDS node, which identifies the proxy to the control plane.
 pub(super) fn node(proxy: &bootstrap::Proxy) -> Node {
-    let text = |value: &str| Value { kind: Some(Kind::StringValue(value.to_owned())) };
+    let text = |value: &str| message!(Value { kind: Some(Kind::StringValue(value.to_owned())) });
     let metadata = [
         ("namespace", proxy.namespace()),
         ("partition", weft_names::PARTITION),
@@ -288,14 +289,13 @@ pub(super) fn node(proxy: &bootstrap::Proxy) -> Node {
         (weft_model::envoy::LISTENER_FORM, weft_proxies::streams::BUILT_IN_PROXY_FORM),
     ];
     let fields = metadata.map(|(key, value)| (key.to_owned(), text(value)));
-    Node {
-        metadata: Some(Struct { fields: fields.into_iter().collect() }),
+    message!(Node {
+        metadata: Some(message!(Struct { fields: fields.into_iter().collect() })),
         id: proxy.id.clone(),
         cluster: proxy.service.clone(),
         user_agent_name: "weft".to_owned(),
         user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion(env!("CARGO_PKG_VERSION").to_owned())),
-        ..Node::default()
-    }
+    })
 }
 
 pub(super) fn control_plane_connection(resolved: &ResolvedProxy, env: &Env) -> Result<ControlPlane, Failure> {

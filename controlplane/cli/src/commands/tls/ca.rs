@@ -42,7 +42,7 @@ impl Create {
             return Err(files::already_exists(name));
         }
 
-        let pair = KeyPair::generate().context("cannot generate a key")?;
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("cannot generate a key")?;
         let mut params = params(&format!("Weft Agent CA {:x}", rand::random::<u64>()), self.days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages =

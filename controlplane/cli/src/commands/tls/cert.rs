@@ -107,7 +107,7 @@ impl Create {
         let issuer = issuer(&ca, &ca_key)?;
         output::print(&format!("==> Using {ca} and {ca_key}"))?;
 
-        let pair = KeyPair::generate().context("cannot generate a key")?;
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).context("cannot generate a key")?;
         let mut params = params(&self.own_name(role), self.days)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];

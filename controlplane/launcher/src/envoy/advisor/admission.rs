@@ -6,6 +6,7 @@ use weft_proto::envoy::external_processing::processing_response::Response;
 use weft_proto::envoy::external_processing::{ImmediateResponse, ProcessingRequest, ProcessingResponse};
 use weft_proto::envoy::kind::{HttpStatus, StatusCode};
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 use weft_resilience::admission::CallerId;
 use weft_resilience::wire::{
     CALLER_ATTRIBUTE, DETAILS_ATTRIBUTE, SHED_DETAILS, SHED_TEXT, SIZE_ATTRIBUTE, UPLOAD_BYTES,
@@ -22,7 +23,7 @@ pub(super) async fn admit(
     responses: Responses<ProcessingResponse>,
 ) -> Option<()> {
     let respond = async |response| {
-        let response = ProcessingResponse { response: Some(response), ..ProcessingResponse::default() };
+        let response = message!(ProcessingResponse { response: Some(response) });
         responses.send(Ok(response)).await.ok()
     };
 
@@ -60,10 +61,9 @@ fn value<'a>(message: &'a ProcessingRequest, name: &str) -> Option<&'a Kind> {
 }
 
 fn shed() -> ImmediateResponse {
-    ImmediateResponse {
-        status: Some(HttpStatus { code: StatusCode::ServiceUnavailable.into() }),
+    message!(ImmediateResponse {
+        status: Some(message!(HttpStatus { code: StatusCode::ServiceUnavailable.into() })),
         body: SHED_TEXT.into(),
         details: SHED_DETAILS.to_owned(),
-        ..ImmediateResponse::default()
-    }
+    })
 }

@@ -28,6 +28,7 @@ use weft_client::Client;
 use weft_proto::envoy::access_log_entry::tls_properties::certificate_properties::subject_alt_name::San;
 use weft_proto::envoy::access_log_entry::{HttpAccessLogEntry, TcpAccessLogEntry};
 use weft_proto::envoy::endpoint::ClusterStats;
+use weft_proto::message;
 use weft_proxy_lite::Callers;
 use weft_resilience::report::SickInstance;
 
@@ -75,8 +76,7 @@ pub(super) async fn serve(
             reports::send(&advisor, link).await;
         }
     };
-    let (never, (), ()) = futures::join!(advisor.follow_policies(admin), serving, reporting);
-    never
+    futures::future::join3(advisor.follow_policies(admin), serving, reporting).await.0
 }
 
 impl Advisor {
@@ -174,8 +174,8 @@ fn duration(wire: weft_proto::google::protobuf::Duration) -> Duration {
 }
 
 fn wire_duration(time: Duration) -> weft_proto::google::protobuf::Duration {
-    weft_proto::google::protobuf::Duration {
+    message!(weft_proto::google::protobuf::Duration {
         seconds: time.as_secs().cast_signed(),
         nanos: time.subsec_nanos().cast_signed(),
-    }
+    })
 }

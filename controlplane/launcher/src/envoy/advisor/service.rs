@@ -24,6 +24,7 @@ use weft_proto::envoy::access_log_service::stream_access_logs_message::LogEntrie
 use weft_proto::envoy::discovery::DiscoveryResponse;
 use weft_proto::envoy::endpoint::ClusterStats;
 use weft_proto::envoy::load_stats::LoadStatsResponse;
+use weft_proto::message;
 use weft_resilience::wire::CLUSTER_HEADER;
 
 use super::switches::RENEW_EVERY;
@@ -84,12 +85,11 @@ async fn take_load(
     loop {
         let interval = advisor.add_load(&reports.message().await.ok()??.cluster_stats);
         if asked.replace(interval) != Some(interval) {
-            let response = LoadStatsResponse {
+            let response = message!(LoadStatsResponse {
                 send_all_clusters: true,
                 report_endpoint_granularity: true,
                 load_reporting_interval: Some(super::wire_duration(interval)),
-                ..LoadStatsResponse::default()
-            };
+            });
             to.send(Ok(response)).await.ok()?;
         }
     }
@@ -104,7 +104,7 @@ async fn take_logs(
         match logs.message().await.ok()??.log_entries {
             Some(LogEntries::HttpLogs(entries)) => advisor.add_times(&entries.log_entry),
             Some(LogEntries::TcpLogs(entries)) => advisor.add_callers(&entries.log_entry),
-            None => {}
+            Some(_) | None => {}
         }
     }
 }

@@ -8,6 +8,7 @@ use weft_proto::envoy::discovery::{DiscoveryResponse, Resource};
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 use weft_resilience::wire::{ADVISOR_CLUSTER, SLOW_LOG};
 
 /// A layer that affects requests is sent this often. Envoy drops it if the advisor falls silent.
@@ -36,24 +37,23 @@ impl Switches {
     }
 
     pub(super) fn response(&self, version: u64) -> DiscoveryResponse {
-        let number = |value: u32| Value { kind: Some(Kind::NumberValue(value.into())) };
+        let number = |value: u32| message!(Value { kind: Some(Kind::NumberValue(value.into())) });
         let fields = self.0.iter().map(|(key, value)| (key.clone(), number(*value))).collect();
-        let layer = any(&Runtime { name: ADVISOR_CLUSTER.to_owned(), layer: Some(Struct { fields }) });
+        let layer =
+            any(&message!(Runtime { name: ADVISOR_CLUSTER.to_owned(), layer: Some(message!(Struct { fields })) }));
 
         let type_url = layer.type_url.clone();
-        let resource = Resource {
+        let resource = message!(Resource {
             name: ADVISOR_CLUSTER.to_owned(),
             resource: Some(layer),
             ttl: self.expires().then(|| super::wire_duration(LIFETIME)),
-            ..Resource::default()
-        };
-        DiscoveryResponse {
+        });
+        message!(DiscoveryResponse {
             version_info: version.to_string(),
             nonce: version.to_string(),
             resources: vec![any(&resource)],
             type_url,
-            ..DiscoveryResponse::default()
-        }
+        })
     }
 }
 

@@ -267,6 +267,7 @@ impl Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weft_proto::message;
 
     #[test]
     fn a_burst_is_suspicious_only_if_it_still_waits_at_the_next_report() {
@@ -289,13 +290,12 @@ mod tests {
     fn only_requests_that_vanish_without_an_outcome_are_abandoned() {
         let mut endpoint = Endpoint::default();
         let mut report = |issued, successful, errors, in_progress| {
-            let counts = UpstreamEndpointStats {
+            let counts = message!(UpstreamEndpointStats {
                 total_issued_requests: issued,
                 total_successful_requests: successful,
                 total_error_requests: errors,
                 total_requests_in_progress: in_progress,
-                ..UpstreamEndpointStats::default()
-            };
+            });
             let tally = endpoint.tally(&counts, BUSY_INTERVAL);
             (tally.waiting, tally.abandoned)
         };

@@ -11,6 +11,7 @@ use weft_proto::Decode as _;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse, Resource};
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 use weft_proto::{Any, any};
 use weft_proxy_lite::{ReportedFaults, WatchedSecret};
 use weft_xds::ads::placeholder;
@@ -103,11 +104,7 @@ impl Secrets {
             return None;
         }
 
-        Some(DeltaDiscoveryRequest {
-            type_url: type_url().to_owned(),
-            resource_names_subscribe: changed,
-            ..DeltaDiscoveryRequest::default()
-        })
+        Some(message!(DeltaDiscoveryRequest { type_url: type_url().to_owned(), resource_names_subscribe: changed }))
     }
 
     /// Prepares a request of Envoy for the control plane. Only requests about secrets change.
@@ -137,7 +134,7 @@ impl Secrets {
         // Envoy has not seen the unusable secrets of the response that it answers, so the relay rejects them in its place.
         if let Some(rejection) = self.rejection.take_if(|rejection| rejection.nonce == request.response_nonce) {
             let code = tonic::Code::InvalidArgument.into();
-            request.error_detail.get_or_insert(Status { code, message: rejection.message, ..Status::default() });
+            request.error_detail.get_or_insert(message!(Status { code, message: rejection.message }));
         }
         request
     }
@@ -224,16 +221,15 @@ impl Watched {
     /// The resource that Envoy gets. `None` if its files have never been usable.
     fn for_envoy(&self) -> Option<Resource> {
         let content = if self.secret.has_files() { self.content.clone() } else { self.sent.resource.clone() };
-        Some(Resource { resource: Some(content?), ..self.sent.clone() })
+        Some(message!(Resource { resource: Some(content?), ..self.sent.clone() }))
     }
 
     fn renewal(&self) -> DeltaDiscoveryResponse {
-        DeltaDiscoveryResponse {
+        message!(DeltaDiscoveryResponse {
             type_url: type_url().to_owned(),
             nonce: format!("{RENEWAL}{}", self.sent.name),
             resources: self.for_envoy().into_iter().collect(),
-            ..DeltaDiscoveryResponse::default()
-        }
+        })
     }
 }
 

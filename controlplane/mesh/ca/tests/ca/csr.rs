@@ -37,7 +37,7 @@ fn params(names: impl Into<Vec<SanType>>) -> CertificateParams {
 }
 
 fn request(params: &CertificateParams) -> String {
-    params.serialize_request(&KeyPair::generate().unwrap()).unwrap().pem().unwrap()
+    params.serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).unwrap().pem().unwrap()
 }
 
 fn check(params: &CertificateParams) -> Result<CheckedCsr, CsrFault> {
@@ -171,8 +171,9 @@ fn nothing_may_be_hidden_behind_a_second_extension_or_list() {
     let extension = [wrap(6, &[0x55, 0x1d, 0x11]), wrap(4, &names("spiffe://x/y"))].concat();
     let values = wrap(0x31, &wrap(0x30, &wrap(0x30, &extension)));
     let list = Attribute { oid: &[1, 2, 840, 113549, 1, 9, 14], values };
-    let two_lists =
-        params([own()]).serialize_request_with_attributes(&KeyPair::generate().unwrap(), vec![list]).unwrap();
+    let two_lists = params([own()])
+        .serialize_request_with_attributes(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), vec![list])
+        .unwrap();
     assert_eq!(csr::check(&two_lists.pem().unwrap(), grant()), Err(CsrFault::Repeated));
 }
 

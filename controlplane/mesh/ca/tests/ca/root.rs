@@ -122,7 +122,7 @@ type Change = fn(&mut CertificateParams);
 
 /// An operator's key and root certificate, with the parameters changed by `change`.
 fn operators(change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
-    let key = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, "mine");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -188,8 +188,8 @@ fn key_and_certificate_must_belong_together() {
 
 #[test]
 fn a_certificate_signed_by_another_ca_is_refused_as_root() {
-    let key = KeyPair::generate().unwrap();
-    let subject = KeyPair::generate().unwrap();
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let subject = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let issuer = rcgen::Issuer::from_params(&params, &key);

@@ -386,7 +386,7 @@ fn a_secondary_signs_with_its_intermediate_through_a_rotation_and_a_promotion() 
 
 #[test]
 fn the_chain_of_an_outside_ca_outlasts_that_cas_root_and_ends_with_its_own() {
-    let company = rcgen::KeyPair::generate().unwrap();
+    let company = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::default();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign, rcgen::KeyUsagePurpose::CrlSign];
@@ -394,7 +394,7 @@ fn the_chain_of_an_outside_ca_outlasts_that_cas_root_and_ends_with_its_own() {
     let imported = config(json!({"PrivateKey": company.serialize_pem(), "RootCert": company_root}));
     let state = rotation::bootstrap(&domain(), &imported, &inputs(now()), &mut CaKey::generate).unwrap();
 
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut requested = params.clone();
     requested.distinguished_name.push(rcgen::DnType::CommonName, "mesh");
     let signed = requested.signed_by(&key, &rcgen::Issuer::new(params, company)).unwrap().pem();

@@ -32,7 +32,7 @@ proptest! {
         let (all, terms) = (Vec::from_iter(grants.chain(case.intentions.clone())), case.terms);
         let compiled = compile(&all, terms, DOMAIN);
         for (name, request) in SOURCES.iter().zip(requests.iter().cycle()) {
-            let (source, request) = (&(*name).into(), Some(request).filter(|_| terms.protocol.is_http()));
+            let (source, request) = (&(*name).into(), terms.protocol.is_http().then_some(request));
             let action = decide(&all, terms, source, request);
             prop_assert_eq!(evaluate(&compiled, &service_id(name, "dc1", DOMAIN), request), action);
             if action == Action::Deny {

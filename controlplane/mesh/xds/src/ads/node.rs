@@ -5,6 +5,7 @@ use weft_model::envoy::EnvoyVersion;
 use weft_names::namespace;
 use weft_proto::envoy::core::{Node, node::UserAgentVersionType};
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 
 /// Returns the xDS node of a stream's first request if it has an ID and a supported Envoy version.
 pub(super) fn check_first(node: Option<Node>, envoy_min: EnvoyVersion) -> Result<Node, Status> {
@@ -17,7 +18,10 @@ pub(super) fn check_first(node: Option<Node>, envoy_min: EnvoyVersion) -> Result
         Some(version) if version < envoy_min => Err(Status::failed_precondition(format!(
             "Envoy {version} is not supported: upgrade to Envoy {envoy_min} or newer"
         ))),
-        Some(_) | None => Ok(Node { id: full_id(&node), ..node }),
+        Some(_) | None => {
+            let id = full_id(&node);
+            Ok(message!(Node { id, ..node }))
+        }
     }
 }
 
@@ -49,7 +53,7 @@ pub(super) fn agent(node: &Node) -> String {
             let minor = version.minor_number;
             format!("{major}.{minor}.{}", version.patch)
         }
-        None => String::new(),
+        Some(_) | None => String::new(),
     };
     format!("{} {version}", node.user_agent_name).trim().to_owned()
 }
@@ -65,6 +69,7 @@ pub fn envoy_version(node: &Node) -> Option<EnvoyVersion> {
             Some(EnvoyVersion { major: version.major_number, minor: version.minor_number })
         }
         UserAgentVersionType::UserAgentVersion(text) => EnvoyVersion::parse(text),
+        _ => None,
     }
 }
 
@@ -76,12 +81,11 @@ mod tests {
     use super::*;
 
     fn envoy(version: &str) -> Node {
-        Node {
+        message!(Node {
             id: "web".into(),
             user_agent_name: "envoy".into(),
             user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion(version.into())),
-            ..Node::default()
-        }
+        })
     }
 
     #[test]
@@ -105,7 +109,7 @@ mod tests {
         for version in ["1.37.0", "1.40.2", "2.0.0", "", "devel"] {
             check_first(Some(envoy(version)), OLDEST).unwrap();
         }
-        let foreign = Node { user_agent_name: "gRPC Go".into(), ..envoy("1.2.3") };
+        let foreign = message!(Node { user_agent_name: "gRPC Go".into(), ..envoy("1.2.3") });
         check_first(Some(foreign), OLDEST).unwrap();
     }
 

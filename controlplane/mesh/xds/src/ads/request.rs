@@ -8,6 +8,7 @@ use weft_names::holder::{LUA_MATCHER, NO_LUA_FEATURE};
 use weft_proto::envoy::core::{self, node::UserAgentVersionType};
 use weft_proto::google::protobuf::Struct;
 use weft_proto::google::rpc::Status;
+use weft_proto::message;
 
 #[derive(prost::Message)]
 pub(super) struct DeltaDiscoveryRequest {
@@ -78,6 +79,6 @@ impl From<Node> for core::Node {
             client_features.push(NO_LUA_FEATURE.to_owned());
         }
 
-        Self { id, cluster, metadata, user_agent_name, user_agent_version_type, client_features, ..Self::default() }
+        message!(Self { id, cluster, metadata, user_agent_name, user_agent_version_type, client_features })
     }
 }

@@ -13,6 +13,7 @@ use weft_proto::Decode as _;
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier::InlineString;
 use weft_proto::envoy::extension::tls::{Secret, secret};
+use weft_proto::message;
 
 use crate::session::{Change, Nack, Request, Response, Session};
 use crate::set::{Name, Resource, ResourceType};
@@ -71,16 +72,19 @@ impl Substitutes {
 /// A secret with the name and the type of an encoded one, and with a new self-signed certificate for no real host.
 #[must_use]
 pub fn placeholder(rejected: &[u8]) -> Option<Secret> {
-    let made = rcgen::generate_simple_self_signed(["unusable-certificate.invalid".to_owned()]).ok()?;
-    let source = |text| Some(DataSource { specifier: Some(InlineString(text)), ..DataSource::default() });
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
+    let params = rcgen::CertificateParams::new(["unusable-certificate.invalid".to_owned()]).ok()?;
+    let own = params.self_signed(&key).ok()?;
+
+    let source = |text| Some(message!(DataSource { specifier: Some(InlineString(text)) }));
     let mut secret = Secret::from_slice(rejected).ok()?;
-    match secret.r#type.as_mut()? {
-        secret::Type::TlsCertificate(certificate) => {
-            certificate.certificate_chain = source(made.cert.pem());
-            certificate.private_key = source(made.signing_key.serialize_pem());
+    match &mut secret.r#type {
+        Some(secret::Type::TlsCertificate(certificate)) => {
+            certificate.certificate_chain = source(own.pem());
+            certificate.private_key = source(key.serialize_pem());
         }
-        secret::Type::ValidationContext(context) => context.trusted_ca = source(made.cert.pem()),
-        secret::Type::SessionTicketKeys(_) | secret::Type::GenericSecret(_) => return None,
+        Some(secret::Type::ValidationContext(context)) => context.trusted_ca = source(own.pem()),
+        Some(_) | None => return None,
     }
     Some(secret)
 }

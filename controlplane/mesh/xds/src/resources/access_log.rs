@@ -10,6 +10,7 @@ use weft_proto::envoy::extension::stream_access_log::{
     StderrAccessLog, StdoutAccessLog, stderr_access_log, stdout_access_log,
 };
 use weft_proto::google::protobuf::{self, ListValue, NullValue, Struct, value};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::agent_log::switch;
@@ -23,12 +24,13 @@ pub(super) fn of_filter(asked: Option<&Asked>) -> Vec<AccessLog> {
 /// The access log of a listener, if the `proxy-defaults` entry enables it. It contains only connections that match no
 /// filter chain; the filters log the others.
 pub(super) fn of_listener(asked: Option<&Asked>) -> Vec<AccessLog> {
-    let unrouted = ResponseFlagFilter { flags: vec!["NR".to_owned()] };
-    let only = AccessLogFilter { filter_specifier: Some(FilterSpecifier::ResponseFlagFilter(unrouted)) };
+    let unrouted = message!(ResponseFlagFilter { flags: vec!["NR".to_owned()] });
+    let only = message!(AccessLogFilter { filter_specifier: Some(FilterSpecifier::ResponseFlagFilter(unrouted)) });
     let Some(asked) = asked.filter(|asked| asked.listener) else { return Vec::new() };
-    let both = FilterSpecifier::AndFilter(AndFilter { filters: vec![only.clone(), switch(runtime::LISTENER_LOG)] });
-    let filter = if asked.is_switched { AccessLogFilter { filter_specifier: Some(both) } } else { only };
-    vec![AccessLog { filter: Some(filter), ..log(asked) }]
+    let both =
+        FilterSpecifier::AndFilter(message!(AndFilter { filters: vec![only.clone(), switch(runtime::LISTENER_LOG)] }));
+    let filter = if asked.is_switched { message!(AccessLogFilter { filter_specifier: Some(both) }) } else { only };
+    vec![message!(AccessLog { filter: Some(filter), ..log(asked) })]
 }
 
 fn log(asked: &Asked) -> AccessLog {
@@ -36,22 +38,25 @@ fn log(asked: &Asked) -> AccessLog {
     let (name, config): (&str, Any) = match &asked.sink {
         Sink::Stdout => {
             let format = Some(stdout_access_log::AccessLogFormat::LogFormat(format));
-            ("envoy.access_loggers.stdout", any(&StdoutAccessLog { access_log_format: format }))
+            ("envoy.access_loggers.stdout", any(&message!(StdoutAccessLog { access_log_format: format })))
         }
         Sink::Stderr => {
             let format = Some(stderr_access_log::AccessLogFormat::LogFormat(format));
-            ("envoy.access_loggers.stderr", any(&StderrAccessLog { access_log_format: format }))
+            ("envoy.access_loggers.stderr", any(&message!(StderrAccessLog { access_log_format: format })))
         }
         Sink::File(path) => {
             let format = Some(file_access_log::AccessLogFormat::LogFormat(format));
-            ("envoy.access_loggers.file", any(&FileAccessLog { path: path.clone(), access_log_format: format }))
+            (
+                "envoy.access_loggers.file",
+                any(&message!(FileAccessLog { path: path.clone(), access_log_format: format })),
+            )
         }
     };
-    AccessLog {
+    message!(AccessLog {
         name: name.to_owned(),
         config_type: Some(access_log::ConfigType::TypedConfig(config)),
         filter: asked.is_switched.then(|| switch(runtime::ACCESS_LOG)),
-    }
+    })
 }
 
 fn format(format: &Format) -> SubstitutionFormatString {
@@ -59,16 +64,16 @@ fn format(format: &Format) -> SubstitutionFormatString {
     let format = match format {
         Format::Text(text) => {
             let text = weft_proto::envoy::core::data_source::Specifier::InlineString(text.clone());
-            let source = weft_proto::envoy::core::DataSource { specifier: Some(text), ..Default::default() };
+            let source = message!(weft_proto::envoy::core::DataSource { specifier: Some(text) });
             Wire::TextFormatSource(source)
         }
         Format::Json(fields) => Wire::JsonFormat(to_struct(fields)),
     };
-    SubstitutionFormatString { format: Some(format), ..SubstitutionFormatString::default() }
+    message!(SubstitutionFormatString { format: Some(format) })
 }
 
 fn to_struct(fields: &serde_json::Map<String, Value>) -> Struct {
-    Struct { fields: fields.iter().map(|(name, value)| (name.clone(), to_value(value))).collect() }
+    message!(Struct { fields: fields.iter().map(|(name, value)| (name.clone(), to_value(value))).collect() })
 }
 
 fn to_value(value: &Value) -> protobuf::Value {
@@ -77,8 +82,10 @@ fn to_value(value: &Value) -> protobuf::Value {
         Value::Bool(value) => value::Kind::BoolValue(*value),
         Value::Number(number) => value::Kind::NumberValue(number.as_f64().unwrap_or_default()),
         Value::String(text) => value::Kind::StringValue(text.clone()),
-        Value::Array(items) => value::Kind::ListValue(ListValue { values: items.iter().map(to_value).collect() }),
+        Value::Array(items) => {
+            value::Kind::ListValue(message!(ListValue { values: items.iter().map(to_value).collect() }))
+        }
         Value::Object(fields) => value::Kind::StructValue(to_struct(fields)),
     };
-    protobuf::Value { kind: Some(kind) }
+    message!(protobuf::Value { kind: Some(kind) })
 }

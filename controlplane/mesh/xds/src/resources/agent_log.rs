@@ -19,6 +19,7 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::TcpAccessLogOption
 use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::kind::fractional_percent::DenominatorType;
 use weft_proto::google::protobuf::value::Kind;
+use weft_proto::message;
 use weft_proto::{Any, any};
 use weft_resilience::wire::{ADVISOR_CLUSTER, CALLERS_LOG, OUTBOUND_LOG, SLOW_LOG, SLOW_MS};
 
@@ -58,7 +59,9 @@ pub(super) fn tap(form: ListenerForm) -> AccessLog {
 /// Sends the requests that RBAC denies. As with [`tap`], the log of the form `Uniform` stays off.
 pub(super) fn refused_requests(form: ListenerForm) -> AccessLog {
     let filters = vec![if form.reports() { is_forbidden() } else { switch("weft.refusals") }, is_denied()];
-    let filter = AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) };
+    let filter = message!(AccessLogFilter {
+        filter_specifier: Some(FilterSpecifier::AndFilter(message!(AndFilter { filters }))),
+    });
     of_requests(REFUSALS, form, filter)
 }
 
@@ -70,9 +73,11 @@ pub(super) fn unknown_keys() -> AccessLog {
          (response.code_details.contains('key_to_match') || response.code_details.contains('verification_fails'))",
     );
     let filters = vec![has_status(grpc_status_filter::Status::Unauthenticated), has_unknown_key];
-    let filter = AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) };
+    let filter = message!(AccessLogFilter {
+        filter_specifier: Some(FilterSpecifier::AndFilter(message!(AndFilter { filters }))),
+    });
 
-    let config = HttpGrpcAccessLogConfig { common_config: Some(to_agent(UNKNOWN_KEYS)), ..Default::default() };
+    let config = message!(HttpGrpcAccessLogConfig { common_config: Some(to_agent(UNKNOWN_KEYS)) });
     log("envoy.access_loggers.http_grpc", any(&config), filter)
 }
 
@@ -83,13 +88,19 @@ pub(super) fn outbound_times() -> AccessLog {
 
 /// The same for the inbound requests that were slow.
 pub(super) fn slow_requests() -> AccessLog {
-    let value = Some(RuntimeUInt32 { default_value: SLOW_MS, runtime_key: "weft.slow_ms".to_owned() });
-    let comparison = Some(ComparisonFilter { op: comparison_filter::Op::Ge.into(), value });
-    let is_slow =
-        AccessLogFilter { filter_specifier: Some(FilterSpecifier::DurationFilter(DurationFilter { comparison })) };
+    let value = Some(message!(RuntimeUInt32 { default_value: SLOW_MS, runtime_key: "weft.slow_ms".to_owned() }));
+    let comparison = Some(message!(ComparisonFilter { op: comparison_filter::Op::Ge.into(), value }));
+    let is_slow = message!(AccessLogFilter {
+        filter_specifier: Some(FilterSpecifier::DurationFilter(message!(DurationFilter { comparison }))),
+    });
 
     let filters = vec![is_slow, sample(SLOW_LOG, DenominatorType::Million)];
-    to_advisor(SLOW_LOG, AccessLogFilter { filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters })) })
+    to_advisor(
+        SLOW_LOG,
+        message!(AccessLogFilter {
+            filter_specifier: Some(FilterSpecifier::AndFilter(message!(AndFilter { filters }))),
+        }),
+    )
 }
 
 /// Sends the advisor the connections whose client has a verified certificate. It reports each caller only once in a while.
@@ -98,22 +109,26 @@ pub(super) fn callers() -> AccessLog {
         "has(connection.uri_san_peer_certificate) && \
          !(has(connection.transport_failure_reason) && connection.transport_failure_reason != '')",
     );
-    let common = CommonGrpcAccessLogConfig {
+    let common = message!(CommonGrpcAccessLogConfig {
         grpc_service: Some(grpc_service(ADVISOR_CLUSTER.to_owned())),
         ..to_agent(CALLERS_LOG)
-    };
-    log("envoy.access_loggers.tcp_grpc", any(&TcpGrpcAccessLogConfig { common_config: Some(common) }), is_verified)
+    });
+    log(
+        "envoy.access_loggers.tcp_grpc",
+        any(&message!(TcpGrpcAccessLogConfig { common_config: Some(common) })),
+        is_verified,
+    )
 }
 
 fn to_advisor(name: &str, filter: AccessLogFilter) -> AccessLog {
-    let common = CommonGrpcAccessLogConfig {
+    let common = message!(CommonGrpcAccessLogConfig {
         grpc_service: Some(grpc_service(ADVISOR_CLUSTER.to_owned())),
         // Each entry is sent immediately. With the size 0, Envoy would keep all entries while the advisor does not read.
         buffer_size_bytes: Some(uint(1)),
         buffer_flush_interval: Some(millis(60_000)),
         ..to_agent(name)
-    };
-    let config = HttpGrpcAccessLogConfig { common_config: Some(common), ..HttpGrpcAccessLogConfig::default() };
+    });
+    let config = message!(HttpGrpcAccessLogConfig { common_config: Some(common) });
     log("envoy.access_loggers.http_grpc", any(&config), filter)
 }
 
@@ -123,8 +138,8 @@ fn is_forbidden() -> AccessLogFilter {
 
 /// Selects the responses with a status of gRPC, or its counterpart in HTTP. This is cheaper than an expression.
 fn has_status(status: grpc_status_filter::Status) -> AccessLogFilter {
-    let filter = GrpcStatusFilter { statuses: vec![status.into()], exclude: false };
-    AccessLogFilter { filter_specifier: Some(FilterSpecifier::GrpcStatusFilter(filter)) }
+    let filter = message!(GrpcStatusFilter { statuses: vec![status.into()], exclude: false });
+    message!(AccessLogFilter { filter_specifier: Some(FilterSpecifier::GrpcStatusFilter(filter)) })
 }
 
 /// Sends the connections that RBAC denies, or whose client has no certificate that the listener accepts. Other failures
@@ -134,7 +149,7 @@ pub(super) fn refused_connections() -> AccessLog {
         "(has(connection.transport_failure_reason) && connection.transport_failure_reason.contains('CERTIFICATE')) || \
          (has(connection.termination_details) && connection.termination_details.startsWith('rbac_access_denied'))",
     );
-    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(REFUSALS)) };
+    let config = message!(TcpGrpcAccessLogConfig { common_config: Some(to_agent(REFUSALS)) });
     log("envoy.access_loggers.tcp_grpc", any(&config), is_refused)
 }
 
@@ -148,19 +163,20 @@ pub(super) fn with_outside(mut proxy: TcpProxy, is_allowed: bool) -> TcpProxy {
     if is_allowed {
         return with_open_connections(proxy, outside::LOG, ListenerForm::LATEST);
     }
-    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(outside::LOG)) };
-    proxy.access_log.push(AccessLog {
+    let config = message!(TcpGrpcAccessLogConfig { common_config: Some(to_agent(outside::LOG)) });
+    proxy.access_log.push(message!(AccessLog {
         filter: None,
         ..log("envoy.access_loggers.tcp_grpc", any(&config), AccessLogFilter::default())
-    });
+    }));
     proxy
 }
 
 /// Adds the access log `name`, which reports each connection to the agent when it opens and periodically afterwards.
 fn with_open_connections(mut proxy: TcpProxy, name: &str, form: ListenerForm) -> TcpProxy {
     let of_types = |types: &[AccessLogType]| {
-        let filter = LogTypeFilter { types: types.iter().map(|kind| (*kind).into()).collect(), exclude: false };
-        AccessLogFilter { filter_specifier: Some(FilterSpecifier::LogTypeFilter(filter)) }
+        let filter =
+            message!(LogTypeFilter { types: types.iter().map(|kind| (*kind).into()).collect(), exclude: false });
+        message!(AccessLogFilter { filter_specifier: Some(FilterSpecifier::LogTypeFilter(filter)) })
     };
 
     // The built-in proxy needs no options, and its earlier versions would reject them.
@@ -169,21 +185,20 @@ fn with_open_connections(mut proxy: TcpProxy, name: &str, form: ListenerForm) ->
         for log in &mut proxy.access_log {
             let at_end = of_types(&[AccessLogType::TcpConnectionEnd]);
             log.filter = Some(match log.filter.take() {
-                Some(existing) => AccessLogFilter {
-                    filter_specifier: Some(FilterSpecifier::AndFilter(AndFilter { filters: vec![existing, at_end] })),
-                },
+                Some(existing) => message!(AccessLogFilter {
+                    filter_specifier: Some(FilterSpecifier::AndFilter(message!(AndFilter {
+                        filters: vec![existing, at_end],
+                    }))),
+                }),
                 None => at_end,
             });
         }
         let access_log_flush_interval = Some(millis(60_000));
-        proxy.access_log_options = Some(TcpAccessLogOptions {
-            access_log_flush_interval,
-            flush_access_log_on_connected: true,
-            ..Default::default()
-        });
+        proxy.access_log_options =
+            Some(message!(TcpAccessLogOptions { access_log_flush_interval, flush_access_log_on_connected: true }));
     }
 
-    let config = TcpGrpcAccessLogConfig { common_config: Some(to_agent(name)) };
+    let config = message!(TcpGrpcAccessLogConfig { common_config: Some(to_agent(name)) });
     let while_open = of_types(&[AccessLogType::TcpUpstreamConnected, AccessLogType::TcpPeriodic]);
     proxy.access_log.push(log("envoy.access_loggers.tcp_grpc", any(&config), while_open));
     proxy
@@ -195,12 +210,12 @@ pub(super) fn is_denied() -> AccessLogFilter {
 }
 
 pub(super) fn expression(expression: &str) -> AccessLogFilter {
-    let config = any(&ExpressionFilter { expression: expression.to_owned(), ..ExpressionFilter::default() });
-    let filter = ExtensionFilter {
+    let config = any(&message!(ExpressionFilter { expression: expression.to_owned() }));
+    let filter = message!(ExtensionFilter {
         name: "envoy.access_loggers.extension_filters.cel".to_owned(),
         config_type: Some(extension_filter::ConfigType::TypedConfig(config)),
-    };
-    AccessLogFilter { filter_specifier: Some(FilterSpecifier::ExtensionFilter(filter)) }
+    });
+    message!(AccessLogFilter { filter_specifier: Some(FilterSpecifier::ExtensionFilter(filter)) })
 }
 
 /// Selects the percentage of requests that the runtime layer has under this key; 0 by default.
@@ -209,33 +224,31 @@ pub(super) fn switch(key: &str) -> AccessLogFilter {
 }
 
 fn sample(key: &str, denominator: DenominatorType) -> AccessLogFilter {
-    let filter = RuntimeFilter {
+    let filter = message!(RuntimeFilter {
         runtime_key: key.to_owned(),
-        percent_sampled: Some(FractionalPercent { numerator: 0, denominator: denominator.into() }),
+        percent_sampled: Some(message!(FractionalPercent { numerator: 0, denominator: denominator.into() })),
         use_independent_randomness: true,
-    };
-    AccessLogFilter { filter_specifier: Some(FilterSpecifier::RuntimeFilter(filter)) }
+    });
+    message!(AccessLogFilter { filter_specifier: Some(FilterSpecifier::RuntimeFilter(filter)) })
 }
 
 fn of_requests(name: &str, form: ListenerForm, filter: AccessLogFilter) -> AccessLog {
-    let config = HttpGrpcAccessLogConfig {
+    let config = message!(HttpGrpcAccessLogConfig {
         common_config: Some(to_agent(name)),
         additional_response_headers_to_log: form.reports().then(|| RULE_HEADER.to_owned()).into_iter().collect(),
-        ..HttpGrpcAccessLogConfig::default()
-    };
+    });
     log("envoy.access_loggers.http_grpc", any(&config), filter)
 }
 
 fn to_agent(name: &str) -> CommonGrpcAccessLogConfig {
-    CommonGrpcAccessLogConfig {
+    message!(CommonGrpcAccessLogConfig {
         log_name: name.to_owned(),
         grpc_service: Some(grpc_service(AGENT.to_owned())),
         transport_api_version: ApiVersion::V3.into(),
-        ..CommonGrpcAccessLogConfig::default()
-    }
+    })
 }
 
 fn log(name: &str, config: Any, filter: AccessLogFilter) -> AccessLog {
     let config_type = Some(access_log::ConfigType::TypedConfig(config));
-    AccessLog { name: name.to_owned(), filter: Some(filter), config_type }
+    message!(AccessLog { name: name.to_owned(), filter: Some(filter), config_type })
 }

@@ -24,6 +24,7 @@ use weft_proto::envoy::extension::filter_state::filter_state_value::SharedWithUp
 use weft_proto::envoy::extension::proxy_protocol::ProxyProtocolUpstreamTransport;
 use weft_proto::envoy::extension::raw_buffer::RawBuffer;
 use weft_proto::envoy::listener::Filter;
+use weft_proto::message;
 
 use super::cluster::{local, with_policy};
 use super::common::{marked, uint};
@@ -39,8 +40,9 @@ const IPV6_MINHOPCOUNT: (i64, i64) = (41, 73);
 
 /// The cluster for a port of the application.
 pub(super) fn cluster(app: &LocalApp) -> Resource {
-    let cluster = with_source(&names::local_app(&app.port), app);
-    Resource::of(&Cluster { metadata: with_policy(cluster.metadata, app.resilience.as_ref()), ..cluster })
+    let mut cluster = with_source(&names::local_app(&app.port), app);
+    cluster.metadata = with_policy(cluster.metadata, app.resilience.as_ref());
+    Resource::of(&cluster)
 }
 
 /// The cluster for the application behind an exposed path.
@@ -81,18 +83,18 @@ pub(super) fn pass_caller(inbound: &Inbound) -> Option<Filter> {
 
 /// The cluster of an application, with the address from which the proxy connects.
 pub(super) fn with_source(name: &str, app: &LocalApp) -> Cluster {
-    let cluster = Cluster { transport_socket: app.proxy_header.map(with_header), ..local(name, app) };
+    let cluster = message!(Cluster { transport_socket: app.proxy_header.map(with_header), ..local(name, app) });
     match (app.source, &app.local) {
         (Source::Localhost, _) | (_, Local::Pipe { .. }) => cluster,
         // Earlier versions of the built-in proxy ignore metadata, but would reject a cluster with Envoy's settings.
         (Source::Proxy, _) if app.is_for_built_in_proxy => {
-            Cluster { metadata: Some(marked(PROXY_METADATA)), ..cluster }
+            message!(Cluster { metadata: Some(marked(PROXY_METADATA)), ..cluster })
         }
         (Source::Caller, _) if app.is_for_built_in_proxy => {
             let key = if app.keeps_called_port { CALLED_PORT_METADATA } else { CALLER_METADATA };
-            Cluster { metadata: Some(marked(key)), ..cluster }
+            message!(Cluster { metadata: Some(marked(key)), ..cluster })
         }
-        (Source::Proxy, _) => Cluster { upstream_bind_config: Some(bound(OF_PROXY.into(), &[])), ..cluster },
+        (Source::Proxy, _) => message!(Cluster { upstream_bind_config: Some(bound(OF_PROXY.into(), &[])), ..cluster }),
         (Source::Caller, Local::Tcp { port, .. }) => to_caller(cluster, app, *port),
     }
 }
@@ -103,47 +105,47 @@ fn to_caller(cluster: Cluster, app: &LocalApp, port: u16) -> Cluster {
     let of_ipv4 = bound(source(Ipv4Addr::UNSPECIFIED.into()), &[(IP_TTL, HOP_LIMIT), (IP_MINTTL, REPLY_HOP_LIMIT)]);
     let options = [(IPV6_UNICAST_HOPS, HOP_LIMIT), (IPV6_MINHOPCOUNT, REPLY_HOP_LIMIT)];
     let of_ipv6 = bound(source(Ipv6Addr::UNSPECIFIED.into()), &options);
-    let socket_options = Some(SocketOptionsOverride { socket_options: of_ipv6.socket_options });
-    let extra_source = ExtraSourceAddress { address: of_ipv6.source_address, socket_options };
+    let socket_options = Some(message!(SocketOptionsOverride { socket_options: of_ipv6.socket_options }));
+    let extra_source = message!(ExtraSourceAddress { address: of_ipv6.source_address, socket_options });
     let extra_source_addresses = if app.has_ipv6_callers { vec![extra_source] } else { Vec::new() };
     let upstream_port_override = if app.keeps_called_port { None } else { Some(uint(port.into())) };
-    let at_port = OriginalDstLbConfig { upstream_port_override, ..Default::default() };
-    Cluster {
+    let at_port = message!(OriginalDstLbConfig { upstream_port_override });
+    message!(Cluster {
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::OriginalDst.into())),
         lb_policy: LbPolicy::ClusterProvided.into(),
         lb_config: Some(LbConfig::OriginalDstLbConfig(at_port)),
         load_assignment: None,
-        upstream_bind_config: Some(BindConfig { extra_source_addresses, ..of_ipv4 }),
+        upstream_bind_config: Some(message!(BindConfig { extra_source_addresses, ..of_ipv4 })),
         ..cluster
-    }
+    })
 }
 
 pub(super) fn bound(source: IpAddr, options: &[((i64, i64), u8)]) -> BindConfig {
     let port_specifier = Some(socket_address::PortSpecifier::PortValue(0));
     // Without the last option, each connection would keep a port for itself until a minute after its end.
     let options = options.iter().copied().chain([(IP_BIND_ADDRESS_NO_PORT, 1)]).map(|((level, name), value)| {
-        SocketOption { level, name, value: Some(socket_option::Value::IntValue(value.into())), ..Default::default() }
+        message!(SocketOption { level, name, value: Some(socket_option::Value::IntValue(value.into())) })
     });
-    BindConfig {
-        source_address: Some(SocketAddress { address: source.to_string(), port_specifier, ..Default::default() }),
+    message!(BindConfig {
+        source_address: Some(message!(SocketAddress { address: source.to_string(), port_specifier })),
         socket_options: options.collect(),
-        ..BindConfig::default()
-    }
+    })
 }
 
 fn with_header(header: ProxyProtocol) -> TransportSocket {
-    let socket = |name: &str, config| TransportSocket {
-        name: format!("envoy.transport_sockets.{name}"),
-        config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
+    let socket = |name: &str, config| {
+        message!(TransportSocket {
+            name: format!("envoy.transport_sockets.{name}"),
+            config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
+        })
     };
     let version = match header {
         ProxyProtocol::V1 => Version::V1,
         ProxyProtocol::V2 => Version::V2,
     };
-    let config = ProxyProtocolUpstreamTransport {
-        config: Some(ProxyProtocolConfig { version: version.into(), ..ProxyProtocolConfig::default() }),
+    let config = message!(ProxyProtocolUpstreamTransport {
+        config: Some(message!(ProxyProtocolConfig { version: version.into() })),
         transport_socket: Some(socket("raw_buffer", any(&RawBuffer::default()))),
-        ..ProxyProtocolUpstreamTransport::default()
-    };
+    });
     socket("upstream_proxy_protocol", any(&config))
 }

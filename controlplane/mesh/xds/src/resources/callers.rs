@@ -9,6 +9,7 @@ use weft_model::discovery_chain::digest;
 use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
 use weft_proto::envoy::listener::filter::ConfigType;
 use weft_proto::envoy::listener::{Filter, FilterChain};
+use weft_proto::message;
 use weft_state::StateView;
 
 use super::common::ads;
@@ -62,9 +63,9 @@ pub(super) fn separate(
 fn separate_rules(chain: &mut FilterChain, name: String, inbound: &Inbound, authorization: &Authorization) -> Resource {
     let rules = rbac::network(authorization, inbound.form, inbound.revoked_search);
     let type_urls = vec![rules.type_url.clone()];
-    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
+    let source = message!(ExtensionConfigSource { config_source: Some(ads()), type_urls });
     if let Some(filter) = chain.filters.iter_mut().find(|filter| filter.name == rbac::NETWORK) {
-        *filter = Filter { name: name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) };
+        *filter = message!(Filter { name: name.clone(), config_type: Some(ConfigType::ConfigDiscovery(source)) });
     }
-    Resource::of(&TypedExtensionConfig { name, typed_config: Some(rules) })
+    Resource::of(&message!(TypedExtensionConfig { name, typed_config: Some(rules) }))
 }

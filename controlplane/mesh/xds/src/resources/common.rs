@@ -22,6 +22,7 @@ use weft_proto::envoy::matcher::{RegexMatcher, StringMatcher, string_matcher};
 use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::google::protobuf::{BoolValue, Duration, UInt32Value};
+use weft_proto::message;
 
 /// The number of instances to which Envoy tries to connect, as the built-in proxy does. A mesh gateway always tries them, because
 /// its callers do not see the failures of single instances behind it.
@@ -33,33 +34,32 @@ pub(super) const AGENT: &str = "local_agent";
 /// A reference to an xDS resource on the same ADS stream. Envoy waits for the resource without a timeout, because a
 /// listener or cluster without it would not be protected.
 pub(super) fn ads() -> ConfigSource {
-    ConfigSource {
-        config_source_specifier: Some(config_source::ConfigSourceSpecifier::Ads(AggregatedConfigSource {})),
+    message!(ConfigSource {
+        config_source_specifier: Some(config_source::ConfigSourceSpecifier::Ads(AggregatedConfigSource::default())),
         resource_api_version: ApiVersion::V3.into(),
         initial_fetch_timeout: Some(Duration::default()),
-        ..ConfigSource::default()
-    }
+    })
 }
 
 pub(super) fn millis(ms: u64) -> Duration {
     let duration = StdDuration::from_millis(ms);
-    Duration {
+    message!(Duration {
         seconds: i64::try_from(duration.as_secs()).unwrap_or(i64::MAX),
         nanos: i32::try_from(duration.subsec_nanos()).unwrap_or(0),
-    }
+    })
 }
 
 /// A share of requests.
 pub(super) fn millionths(share: u32) -> FractionalPercent {
-    FractionalPercent { numerator: share, denominator: DenominatorType::Million.into() }
+    message!(FractionalPercent { numerator: share, denominator: DenominatorType::Million.into() })
 }
 
 pub(super) fn uint(value: u32) -> UInt32Value {
-    UInt32Value { value }
+    message!(UInt32Value { value })
 }
 
 pub(super) fn boolean(value: bool) -> BoolValue {
-    BoolValue { value }
+    message!(BoolValue { value })
 }
 
 pub(super) fn exact(text: &str) -> StringMatcher {
@@ -67,7 +67,7 @@ pub(super) fn exact(text: &str) -> StringMatcher {
 }
 
 pub(super) fn regex(pattern: &str) -> RegexMatcher {
-    RegexMatcher { regex: pattern.to_owned(), ..RegexMatcher::default() }
+    message!(RegexMatcher { regex: pattern.to_owned() })
 }
 
 pub(super) fn matching(pattern: &str) -> StringMatcher {
@@ -75,7 +75,7 @@ pub(super) fn matching(pattern: &str) -> StringMatcher {
 }
 
 pub(super) fn pattern(pattern: string_matcher::MatchPattern) -> StringMatcher {
-    StringMatcher { ignore_case: false, match_pattern: Some(pattern) }
+    message!(StringMatcher { ignore_case: false, match_pattern: Some(pattern) })
 }
 
 /// A gRPC service that Envoy reaches through this cluster.
@@ -85,22 +85,21 @@ pub(super) fn grpc_service(cluster_name: String) -> GrpcService {
 
 /// Like [`grpc_service`], with the `:authority` of the requests; empty: the name of the cluster.
 pub(super) fn grpc_service_at(cluster_name: String, authority: String) -> GrpcService {
-    let target = EnvoyGrpc { cluster_name, authority, ..EnvoyGrpc::default() };
-    GrpcService { target_specifier: Some(TargetSpecifier::EnvoyGrpc(target)), ..GrpcService::default() }
+    let target = message!(EnvoyGrpc { cluster_name, authority });
+    message!(GrpcService { target_specifier: Some(TargetSpecifier::EnvoyGrpc(target)) })
 }
 
 /// The options of HTTP/1.1 connections. By default, Envoy writes the names of headers in lower case.
 pub(super) fn http1_protocol_options(keeps_header_case: bool) -> Http1ProtocolOptions {
     let formatter = || {
-        HeaderFormat::StatefulFormatter(TypedExtensionConfig {
+        HeaderFormat::StatefulFormatter(message!(TypedExtensionConfig {
             name: "preserve_case".to_owned(),
             typed_config: Some(any(&PreserveCaseFormatterConfig::default())),
-        })
+        }))
     };
-    Http1ProtocolOptions {
-        header_key_format: keeps_header_case.then(|| HeaderKeyFormat { header_format: Some(formatter()) }),
-        ..Http1ProtocolOptions::default()
-    }
+    message!(Http1ProtocolOptions {
+        header_key_format: keeps_header_case.then(|| message!(HeaderKeyFormat { header_format: Some(formatter()) })),
+    })
 }
 
 /// The matcher of a text.
@@ -113,7 +112,7 @@ pub(super) fn string_matcher(text: &Text) -> StringMatcher {
         Form::Contains => string_matcher::MatchPattern::Contains(value),
         Form::Regex => string_matcher::MatchPattern::SafeRegex(regex(&value)),
     };
-    StringMatcher { ignore_case: text.ignore_case, match_pattern: Some(pattern) }
+    message!(StringMatcher { ignore_case: text.ignore_case, match_pattern: Some(pattern) })
 }
 
 pub(super) fn bind_address(bind: &Bind) -> Address {
@@ -127,7 +126,7 @@ pub(super) fn bind_address(bind: &Bind) -> Address {
 pub(super) fn with_ipv6(bind: &Bind, ip: Option<Ipv6Addr>) -> Vec<AdditionalAddress> {
     let Bind::Tcp { port, .. } = bind else { return Vec::new() };
     let Some(ip) = ip else { return Vec::new() };
-    vec![AdditionalAddress { address: Some(ip_address(ip.into(), *port)), ..AdditionalAddress::default() }]
+    vec![message!(AdditionalAddress { address: Some(ip_address(ip.into(), *port)) })]
 }
 
 pub(super) fn local_address(local: &Local) -> Address {
@@ -144,25 +143,25 @@ pub(super) fn ip_address(ip: IpAddr, port: u16) -> Address {
 /// An Envoy socket address. `host` is an IP address; only in clusters that resolve names can it be a host name.
 pub(super) fn socket(host: &str, port: u16) -> Address {
     let port = Some(socket_address::PortSpecifier::PortValue(port.into()));
-    let socket = SocketAddress { address: host.to_owned(), port_specifier: port, ..SocketAddress::default() };
-    Address { address: Some(address::Address::SocketAddress(socket)) }
+    let socket = message!(SocketAddress { address: host.to_owned(), port_specifier: port });
+    message!(Address { address: Some(address::Address::SocketAddress(socket)) })
 }
 
 fn pipe(path: &str, mode: u32) -> Address {
-    Address { address: Some(address::Address::Pipe(Pipe { path: path.to_owned(), mode })) }
+    message!(Address { address: Some(address::Address::Pipe(message!(Pipe { path: path.to_owned(), mode }))) })
 }
 
 /// Metadata with a key that tells the built-in proxy something.
 pub(super) fn marked(key: &str) -> Metadata {
-    Metadata { filter_metadata: [(key.into(), Default::default())].into(), ..Metadata::default() }
+    message!(Metadata { filter_metadata: [(key.into(), Default::default())].into() })
 }
 
 pub(super) fn header(name: &str, specifier: HeaderMatchSpecifier) -> HeaderMatcher {
-    HeaderMatcher { name: name.to_owned(), header_match_specifier: Some(specifier), ..HeaderMatcher::default() }
+    message!(HeaderMatcher { name: name.to_owned(), header_match_specifier: Some(specifier) })
 }
 
 /// The percentage that Envoy's runtime has under a key.
 pub(super) fn runtime_percent(runtime_key: String, default: u32) -> RuntimeFractionalPercent {
-    let default_value = Some(FractionalPercent { numerator: default, ..FractionalPercent::default() });
-    RuntimeFractionalPercent { default_value, runtime_key }
+    let default_value = Some(message!(FractionalPercent { numerator: default }));
+    message!(RuntimeFractionalPercent { default_value, runtime_key })
 }

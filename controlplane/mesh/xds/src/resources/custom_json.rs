@@ -19,6 +19,7 @@ use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::ClusterSpecifier as To;
 use weft_proto::envoy::route::{RouteAction, RouteConfiguration};
 use weft_proto::google::protobuf::Duration;
+use weft_proto::message;
 use weft_proto::{Any, Name, any};
 
 use super::filter::rbac;
@@ -84,26 +85,23 @@ fn cluster(mut custom: Cluster, generated: Cluster) -> Cluster {
     for (name, options) in generated.typed_extension_protocol_options {
         custom.typed_extension_protocol_options.entry(name).or_insert(options);
     }
-    let custom = Cluster {
-        name: generated.name,
-        alt_stat_name: generated.alt_stat_name,
-        transport_socket: socket,
-        circuit_breakers: custom.circuit_breakers.or(generated.circuit_breakers),
-        connect_timeout: custom.connect_timeout.or(generated.connect_timeout),
-        ..custom
-    };
+    custom.name = generated.name;
+    custom.alt_stat_name = generated.alt_stat_name;
+    custom.transport_socket = socket;
+    custom.circuit_breakers = custom.circuit_breakers.or(generated.circuit_breakers);
+    custom.connect_timeout = custom.connect_timeout.or(generated.connect_timeout);
 
     if custom.load_assignment.is_some() {
         return custom;
     }
 
     // Without endpoints of its own, the cluster gets those of the service.
-    Cluster {
+    message!(Cluster {
         cluster_discovery_type: generated.cluster_discovery_type,
         eds_cluster_config: generated.eds_cluster_config,
         load_assignment: generated.load_assignment,
         ..custom
-    }
+    })
 }
 
 fn listener(
@@ -113,7 +111,8 @@ fn listener(
 ) -> Result<Listener, String> {
     let address = custom.address.take().or_else(|| generated.address.clone());
     let direction = generated.traffic_direction;
-    let mut listener = Listener { name: generated.name.clone(), address, traffic_direction: direction, ..custom };
+    let mut listener =
+        message!(Listener { name: generated.name.clone(), address, traffic_direction: direction, ..custom });
     if listener.filter_chains.is_empty() && listener.default_filter_chain.is_none() {
         listener.filter_chains.clone_from(&generated.filter_chains);
         return Ok(listener);
@@ -166,7 +165,8 @@ fn limited(mut custom: TcpProxy, generated: &TcpProxy) -> TcpProxy {
         custom.upstream_connect_mode = generated.upstream_connect_mode;
         custom.max_early_data_bytes = generated.max_early_data_bytes;
     }
-    TcpProxy { idle_timeout: shorter(custom.idle_timeout, generated.idle_timeout), ..custom }
+    custom.idle_timeout = shorter(custom.idle_timeout, generated.idle_timeout);
+    custom
 }
 
 /// The user's time limit, unless weft's own is shorter. 0 is no limit.
@@ -197,7 +197,7 @@ fn check_manager(custom: &HttpConnectionManager, guards: &[HttpFilter]) -> Resul
             let is_ads = matches!(source, Some(ConfigSourceSpecifier::Ads(_)));
             return if is_ads { Ok(()) } else { Err("rds needs the config_source ads".to_owned()) };
         }
-        Some(RouteSpecifier::ScopedRoutes(_)) | None => return Err("route_config or rds is required".to_owned()),
+        Some(_) | None => return Err("route_config or rds is required".to_owned()),
     };
     if routes.vhds.is_some() || routes.virtual_hosts.iter().any(|host| host.matcher.is_some()) {
         return Err("vhds and matcher are not possible in route_config".to_owned());
@@ -258,7 +258,7 @@ fn guarded(
     let mut options = custom.common_http_protocol_options.unwrap_or_default();
     options.headers_with_underscores_action = own_options.headers_with_underscores_action;
     let sizes = [custom.max_request_headers_kb, generated.max_request_headers_kb];
-    Ok(HttpConnectionManager {
+    Ok(message!(HttpConnectionManager {
         common_http_protocol_options: Some(options),
         max_request_headers_kb: sizes.into_iter().flatten().min_by_key(|size| size.value),
         normalize_path: generated.normalize_path,
@@ -268,7 +268,7 @@ fn guarded(
         forward_client_cert_details: generated.forward_client_cert_details,
         set_current_client_cert_details: generated.set_current_client_cert_details,
         ..custom
-    })
+    }))
 }
 
 /// Gives another name to the user's filters that have the name of one of weft's, so that both run, each with its settings.
@@ -296,6 +296,7 @@ fn rename(custom: &mut HttpConnectionManager, name: &str) {
 }
 
 /// Gives the routes of the user the timeouts of the public listener's route, and counts their requests for a shared limit.
+#[expect(deprecated, reason = "all supported Envoys and older built-in proxies read rate limits from these fields")]
 fn limit_routes(table: &mut RouteConfiguration, generated: &RouteConfiguration) {
     let generated =
         generated.virtual_hosts.iter().flat_map(|host| &host.routes).find_map(|route| route.action.as_ref());
@@ -346,11 +347,10 @@ mod tests {
                 "envoy.extensions.upstreams.http.v3.HttpProtocolOptions": {
                     "@type": "type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions",
                     "explicit_http_config": { "http2_protocol_options": {} } } } }"#;
-        let own = Cluster {
+        let own = message!(Cluster {
             name: "api".to_owned(),
             cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
-            ..Cluster::default()
-        };
+        });
         let cluster = cluster(read(json).unwrap(), own.clone());
         assert_eq!((cluster.name.as_str(), cluster.connect_timeout.unwrap().seconds), ("api", 3));
         assert_eq!(cluster.cluster_discovery_type, own.cluster_discovery_type);

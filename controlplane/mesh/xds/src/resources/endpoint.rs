@@ -15,6 +15,7 @@ use weft_proto::envoy::endpoint::{
     ClusterLoadAssignment, Endpoint as Host, LbEndpoint, LocalityLbEndpoints, lb_endpoint,
 };
 use weft_proto::google::protobuf::{Struct, Value, value};
+use weft_proto::message;
 
 use super::common::{ip_address, socket, uint};
 use crate::set::{Resource, Version};
@@ -38,32 +39,32 @@ pub(super) fn of_paths(cluster: &ClusterId, name: &str, gateways: &Endpoints, pa
 /// Envoy tells endpoints apart by their first address, and connects to the first that works.
 fn path_host(path: &Path) -> LbEndpoint {
     let address = |socket: SocketAddr| Some(ip_address(socket.ip(), socket.port()));
-    let host = Host {
+    let host = message!(Host {
         address: address(path.address),
-        additional_addresses: vec![AdditionalAddress { address: address(path.gateway) }],
-        health_check_config: Some(HealthCheckConfig { address: address(path.gateway), ..HealthCheckConfig::default() }),
+        additional_addresses: vec![message!(AdditionalAddress { address: address(path.gateway) })],
+        health_check_config: Some(message!(HealthCheckConfig { address: address(path.gateway) })),
         hostname: path.server_name.clone(),
-        ..Host::default()
-    };
-    LbEndpoint {
+    });
+    message!(LbEndpoint {
         host_identifier: Some(lb_endpoint::HostIdentifier::Endpoint(host)),
         load_balancing_weight: Some(uint(path.weight)),
         metadata: Some(hash_key(path.session_key)),
-        ..LbEndpoint::default()
-    }
+    })
 }
 
 /// The endpoints of a mesh gateway's ring. They have equal weights, so that each has exactly one point on it.
 pub(super) fn on_ring(name: &str, endpoints: &Endpoints) -> ClusterLoadAssignment {
     let with_ip = endpoints.list.iter().map(|endpoint| (endpoint.key, ip_address(endpoint.ip, endpoint.port)));
     let with_name = endpoints.names.iter().map(|named| (named.key, socket(&named.host, named.port)));
-    let host = |(key, address)| (None, LbEndpoint { metadata: Some(hash_key(key)), ..lb_endpoint(address, 1) });
+    let host =
+        |(key, address)| (None, message!(LbEndpoint { metadata: Some(hash_key(key)), ..lb_endpoint(address, 1) }));
     load_assignment(None, name, with_ip.chain(with_name).map(host))
 }
 
 fn hash_key(key: RingKey) -> Metadata {
-    let fields = [(HASH_KEY.to_owned(), Value { kind: Some(value::Kind::StringValue(key.to_string())) })].into();
-    Metadata { filter_metadata: [(HASH_METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
+    let fields =
+        [(HASH_KEY.to_owned(), message!(Value { kind: Some(value::Kind::StringValue(key.to_string())) }))].into();
+    message!(Metadata { filter_metadata: [(HASH_METADATA.to_owned(), message!(Struct { fields }))].into() })
 }
 
 /// The endpoints of a cluster that resolves host names itself, including those with a host name.
@@ -122,23 +123,15 @@ fn load_assignment<'a>(
     }
 
     // Envoy refuses priorities with a gap.
-    let endpoints = (0..).zip(groups).map(|(priority, lb_endpoints)| LocalityLbEndpoints {
-        lb_endpoints,
-        priority,
-        ..LocalityLbEndpoints::default()
-    });
+    let endpoints =
+        (0..).zip(groups).map(|(priority, lb_endpoints)| message!(LocalityLbEndpoints { lb_endpoints, priority }));
 
     // By default, Envoy sends some requests to the failover target as soon as 29 % of the endpoints are not healthy.
     // With this factor, a member of an aggregate cluster keeps all requests while one endpoint is healthy.
     let policy = cluster
         .is_some_and(|cluster| cluster.is_member)
-        .then(|| Policy { overprovisioning_factor: Some(uint(UNTIL_THE_LAST)), ..Policy::default() });
-    ClusterLoadAssignment {
-        cluster_name: name.to_owned(),
-        endpoints: endpoints.collect(),
-        policy,
-        ..Default::default()
-    }
+        .then(|| message!(Policy { overprovisioning_factor: Some(uint(UNTIL_THE_LAST)) }));
+    message!(ClusterLoadAssignment { cluster_name: name.to_owned(), endpoints: endpoints.collect(), policy })
 }
 
 /// The first choice of a caller, its second one, and the other endpoints. With this rendezvous hash, a caller moves only if
@@ -175,10 +168,9 @@ fn host(endpoint: &Endpoint) -> (Option<&Locality>, LbEndpoint) {
 }
 
 fn lb_endpoint(address: Address, weight: u32) -> LbEndpoint {
-    let host = Host { address: Some(address), ..Host::default() };
-    LbEndpoint {
+    let host = message!(Host { address: Some(address) });
+    message!(LbEndpoint {
         host_identifier: Some(lb_endpoint::HostIdentifier::Endpoint(host)),
         load_balancing_weight: Some(uint(weight)),
-        ..LbEndpoint::default()
-    }
+    })
 }

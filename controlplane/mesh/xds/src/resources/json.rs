@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use weft_proto::Decode as _;
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::StringValue;
+use weft_proto::message;
 
 use super::property_override::TYPES;
 use crate::set::{Resource, ResourceType};
@@ -43,7 +44,7 @@ pub fn to_json(resource: &Resource) -> Option<Value> {
     }
     if resource.resource_type() == ResourceType::Runtime {
         // The descriptors do not contain the messages of services.
-        let Runtime { name, layer } = Runtime::from_slice(resource.body()).ok()?;
+        let Runtime { name, layer, .. } = Runtime::from_slice(resource.body()).ok()?;
         let layer = shown(types, "google.protobuf.Struct", &layer.unwrap_or_default().encode_to_vec())?;
         return Some(json!({"name": name, "layer": layer}));
     }
@@ -85,7 +86,7 @@ fn replace_unknown(types: &DescriptorPool, field: &mut Field) {
         let mut any = message.transcode_to::<weft_proto::Any>().unwrap_or_default();
         match decode(types, &any.type_url, &any.value) {
             Some(inner) => any.value = inner.encode_to_vec(),
-            None => any = weft_proto::any(&StringValue { value: any.type_url }),
+            None => any = weft_proto::any(&message!(StringValue { value: any.type_url })),
         }
         message.set_field_by_name("type_url", Field::String(any.type_url));
         message.set_field_by_name("value", Field::Bytes(any.value.into()));
@@ -112,16 +113,17 @@ mod tests {
     use super::*;
 
     fn settings(typed_config: weft_proto::Any) -> Value {
-        let resource = Resource::of(&TypedExtensionConfig { name: "x".into(), typed_config: Some(typed_config) });
+        let resource =
+            Resource::of(&message!(TypedExtensionConfig { name: "x".into(), typed_config: Some(typed_config) }));
         to_json(&resource).unwrap()["typed_config"].take()
     }
 
     #[test]
     fn a_private_key_is_shown_nowhere() {
-        let key = DataSource { specifier: Some(Specifier::InlineString("KEY".into())), ..DataSource::default() };
-        let tls_certificates = vec![TlsCertificate { private_key: Some(key), ..TlsCertificate::default() }];
-        let common = CommonTlsContext { tls_certificates, ..CommonTlsContext::default() };
-        let tls = UpstreamTlsContext { common_tls_context: Some(common), sni: "api".into(), ..Default::default() };
+        let key = message!(DataSource { specifier: Some(Specifier::InlineString("KEY".into())) });
+        let tls_certificates = vec![message!(TlsCertificate { private_key: Some(key) })];
+        let common = message!(CommonTlsContext { tls_certificates });
+        let tls = message!(UpstreamTlsContext { common_tls_context: Some(common), sni: "api".into() });
         let shown = settings(weft_proto::any(&tls));
         assert_eq!(shown["common_tls_context"]["tls_certificates"], json!([{"private_key": REDACTED}]));
         assert_eq!(shown["sni"], "api");
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn an_embedded_message_of_an_unknown_type_is_shown_by_its_type() {
-        let shown = settings(weft_proto::Any { type_url: "type.googleapis.com/a.B".into(), value: b"KEY".to_vec() });
+        let shown =
+            settings(message!(weft_proto::Any { type_url: "type.googleapis.com/a.B".into(), value: b"KEY".to_vec() }));
         assert_eq!(shown["value"], "type.googleapis.com/a.B");
     }
 }

@@ -20,6 +20,7 @@ use weft_proto::envoy::filter::listener::tls_inspector::TlsInspector;
 use weft_proto::envoy::listener::listener::ConnectionBalanceConfig;
 use weft_proto::envoy::listener::listener::connection_balance_config::{BalanceType, ExactBalance};
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
+use weft_proto::message;
 use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
 use super::common::{bind_address, marked, millis, uint, with_ipv6};
@@ -32,12 +33,12 @@ const INSPECTION_MS: u64 = 200;
 
 /// The public listener, to which other proxies connect.
 pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, settings: &Settings) -> Resource {
-    let mut listener = Listener {
+    let mut listener = message!(Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
         filter_chains: vec![chain],
         additional_addresses: with_ipv6(&inbound.bind, inbound.has_ipv6.then_some(Ipv6Addr::UNSPECIFIED)),
         ..listener(name, &inbound.bind, inbound.balance, Vec::new(), settings)
-    };
+    });
     let has_networks = !inbound.networks.is_empty() && matches!(inbound.bind, Bind::Tcp { .. });
     let needs_called_port =
         inbound.keeps_called_port || has_networks || (inbound.is_permissive && inbound.is_own_port_strict);
@@ -52,7 +53,7 @@ pub(super) fn inbound(name: &str, inbound: &Inbound, chain: FilterChain, setting
 
     let mut access_log = inbound_logs(inbound.form.reports(), settings);
     access_log.extend(inbound.form.has_advisor().then(agent_log::callers));
-    Resource::of(&Listener { access_log, ..listener })
+    Resource::of(&message!(Listener { access_log, ..listener }))
 }
 
 /// The access logs of a listener to which other proxies connect.
@@ -68,21 +69,18 @@ pub(super) fn inbound_chain(
     authorization: &Authorization,
     settings: &Settings,
 ) -> FilterChain {
-    FilterChain {
+    message!(FilterChain {
         // A proxy closes the connections of a filter chain that gets another name.
         name: if inbound.cut == 0 { String::new() } else { format!("{routes}@{}", inbound.cut) },
         transport_socket: Some(tls::downstream(&settings.incoming, inbound, authorization)),
         filters: filter::inbound(routes, inbound, authorization, settings),
         metadata: inbound.has_further_ports.then(|| marked(CALLED_PORT_METADATA)),
-        ..FilterChain::default()
-    }
+    })
 }
 
 /// Lets a listener also accept connections without TLS, which get these filters.
 fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, inbound: &Inbound) {
-    let transport = |protocol: &str| {
-        Some(FilterChainMatch { transport_protocol: protocol.to_owned(), ..FilterChainMatch::default() })
-    };
+    let transport = |protocol: &str| Some(message!(FilterChainMatch { transport_protocol: protocol.to_owned() }));
     for chain in &mut listener.filter_chains {
         chain.filter_chain_match = transport("tls");
     }
@@ -91,7 +89,7 @@ fn add_plain_text(listener: &mut Listener, filters: Vec<Filter>, inbound: &Inbou
     if inbound.is_own_port_strict {
         metadata.get_or_insert_default().filter_metadata.extend(marked(ONLY_REDIRECTED_METADATA).filter_metadata);
     }
-    listener.filter_chains.push(FilterChain { filter_chain_match, filters, metadata, ..FilterChain::default() });
+    listener.filter_chains.push(message!(FilterChain { filter_chain_match, filters, metadata }));
     listener.listener_filters = vec![tls_inspector()];
     // With protocols like that of MySQL, the server speaks first: its clients send nothing that could be inspected.
     listener.listener_filters_timeout = Some(millis(INSPECTION_MS));
@@ -126,8 +124,7 @@ fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Setting
         others = matcher::nested(matcher::either(calls_own_port, select(&secured.name), Some(Box::new(others))));
     }
     listener.filter_chain_matcher = Some(matcher::either(is_of_mesh, select(&secured.name), Some(Box::new(others))));
-    let plain =
-        || FilterChain { name: PLAIN.to_owned(), filters: filter::plain_text(inbound, settings), ..Default::default() };
+    let plain = || message!(FilterChain { name: PLAIN.to_owned(), filters: filter::plain_text(inbound, settings) });
     listener.filter_chains.extend(inbound.is_permissive.then(plain));
 
     listener.listener_filters = vec![original_dst(), tls_inspector()];
@@ -137,34 +134,32 @@ fn by_called_port(listener: &mut Listener, inbound: &Inbound, settings: &Setting
 
 /// The listener filter that finds the address which the client of a redirected connection has called.
 pub(super) fn original_dst() -> ListenerFilter {
-    ListenerFilter {
+    message!(ListenerFilter {
         name: "envoy.filters.listener.original_dst".to_owned(),
         config_type: Some(listener_filter::ConfigType::TypedConfig(any(&OriginalDst::default()))),
-        ..ListenerFilter::default()
-    }
+    })
 }
 
 /// The listener filter that reads the beginning of a TLS handshake.
 pub(super) fn tls_inspector() -> ListenerFilter {
-    ListenerFilter {
+    message!(ListenerFilter {
         name: "envoy.filters.listener.tls_inspector".to_owned(),
         config_type: Some(listener_filter::ConfigType::TypedConfig(any(&TlsInspector::default()))),
-        ..ListenerFilter::default()
-    }
+    })
 }
 
 /// The listener of upstreams that TLS clients choose by a server name.
 pub(super) fn by_server_name(spec: &ServerNameListener, trust_domain: &str, settings: &Settings) -> Resource {
-    let chains = spec.upstreams.iter().map(|(name, (server_names, outbound))| FilterChain {
-        name: name.clone(),
-        filter_chain_match: Some(FilterChainMatch {
-            server_names: server_names.iter().cloned().collect(),
-            ..FilterChainMatch::default()
-        }),
-        filters: filter::outbound(outbound, trust_domain, settings),
-        ..FilterChain::default()
+    let chains = spec.upstreams.iter().map(|(name, (server_names, outbound))| {
+        message!(FilterChain {
+            name: name.clone(),
+            filter_chain_match: Some(message!(FilterChainMatch {
+                server_names: server_names.iter().cloned().collect(),
+            })),
+            filters: filter::outbound(outbound, trust_domain, settings),
+        })
     });
-    Resource::of(&Listener {
+    Resource::of(&message!(Listener {
         name: names::server_name_listener(&spec.bind),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
@@ -172,18 +167,17 @@ pub(super) fn by_server_name(spec: &ServerNameListener, trust_domain: &str, sett
         filter_chains: chains.collect(),
         tcp_keepalive: client_keepalive(&spec.bind, settings),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
-        ..Listener::default()
-    })
+    }))
 }
 
 /// The listener of an upstream, to which the local application connects.
 pub(super) fn outbound(outbound: &Outbound, trust_domain: &str, settings: &Settings) -> Vec<Resource> {
     let name = names::upstream_listener(&outbound.name, &outbound.bind);
     let filters = filter::outbound(outbound, trust_domain, settings);
-    let mut listener = Listener {
+    let mut listener = message!(Listener {
         traffic_direction: TrafficDirection::Outbound.into(),
         ..listener(&name, &outbound.bind, outbound.balance, filters, settings)
-    };
+    });
     listener.access_log = access_log::of_listener(settings.access_log.as_ref());
 
     // The weights of a splitter become a resource of their own, so that Envoy closes no connection when they change.
@@ -207,38 +201,39 @@ pub(super) fn detecting() -> Metadata {
 
 /// The listener of a path that clients without a certificate can call.
 pub(super) fn exposed(name: &str, exposed: &ExposedPort, settings: &Settings) -> Resource {
-    let mut listener = Listener {
+    let mut listener = message!(Listener {
         traffic_direction: TrafficDirection::Inbound.into(),
         ..listener(name, &exposed.bind, false, filter::exposed(name, exposed, settings), settings)
-    };
+    });
 
     // Accept connections only from these sources and from loopback addresses.
     if let Some(sources) = &exposed.sources {
-        let range = |ip: &str, length| CidrRange { address_prefix: ip.to_owned(), prefix_len: Some(uint(length)) };
+        let range =
+            |ip: &str, length| message!(CidrRange { address_prefix: ip.to_owned(), prefix_len: Some(uint(length)) });
         let host_ranges = sources.iter().filter(|ip| !ip.is_loopback() && (ip.is_ipv4() || exposed.bind.is_ipv6()));
         let host_ranges = host_ranges.map(|ip| range(&ip.to_string(), IpNet::from(*ip).prefix_len().into()));
         // Envoy rejects IPv6 ranges on a kernel without IPv6.
         let ipv6_loopback = exposed.bind.is_ipv6().then(|| range("::1", 128));
         let source_prefix_ranges = host_ranges.chain([range("127.0.0.0", 8)]).chain(ipv6_loopback).collect();
-        let source_match = FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() };
+        let source_match = message!(FilterChainMatch { source_prefix_ranges });
         for chain in &mut listener.filter_chains {
             chain.filter_chain_match = Some(source_match.clone());
         }
     }
 
-    Resource::of(&Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener })
+    Resource::of(&message!(Listener { access_log: access_log::of_listener(settings.access_log.as_ref()), ..listener }))
 }
 
 fn listener(name: &str, bind: &Bind, balance: bool, filters: Vec<Filter>, settings: &Settings) -> Listener {
-    let exact = ConnectionBalanceConfig { balance_type: Some(BalanceType::ExactBalance(ExactBalance {})) };
-    Listener {
+    let exact =
+        message!(ConnectionBalanceConfig { balance_type: Some(BalanceType::ExactBalance(ExactBalance::default())) });
+    message!(Listener {
         name: name.to_owned(),
         address: Some(bind_address(bind)),
-        filter_chains: vec![FilterChain { filters, ..FilterChain::default() }],
+        filter_chains: vec![message!(FilterChain { filters })],
         connection_balance_config: balance.then_some(exact),
         tcp_keepalive: client_keepalive(bind, settings),
-        ..Listener::default()
-    }
+    })
 }
 
 /// Ends the connection of a client whose machine has vanished, so that the application releases its locks.

@@ -10,6 +10,7 @@ use weft_proto::envoy::http_matcher::{HttpHeadersMatch, MatchPredicate};
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier::{PresentMatch, StringMatch};
+use weft_proto::message;
 use weft_resilience::wire::{MARK_HEADERS, SHED_DETAILS, SHED_HEADER, UNDELIVERED_HEADER};
 
 use super::agent_log::expression;
@@ -24,14 +25,14 @@ const GRPC_SERVER_ERRORS: &str = "2|4|1[2-5]";
 
 /// Sets the marks in the local replies of a public listener.
 pub(super) fn in_replies(mark: &str) -> [ResponseMapper; 2] {
-    let mapper = |name: &str, condition: String| ResponseMapper {
-        filter: Some(expression(&condition)),
-        headers_to_add: vec![HeaderValueOption {
-            header: Some(HeaderValue { key: name.to_owned(), value: mark.to_owned(), ..HeaderValue::default() }),
-            append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
-            ..HeaderValueOption::default()
-        }],
-        ..ResponseMapper::default()
+    let mapper = |name: &str, condition: String| {
+        message!(ResponseMapper {
+            filter: Some(expression(&condition)),
+            headers_to_add: vec![message!(HeaderValueOption {
+                header: Some(message!(HeaderValue { key: name.to_owned(), value: mark.to_owned() })),
+                append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
+            })],
+        })
     };
     [
         mapper(UNDELIVERED_HEADER, format!("response.code_details.matches('{UNDELIVERED}')")),
@@ -53,11 +54,13 @@ pub(super) fn undelivered(mark: String) -> HeaderMatcher {
 pub(super) fn errors_without_shed() -> OutlierDetection {
     let unless_shed = |name: &str, value: MatchPattern| {
         let headers = vec![header(name, StringMatch(pattern(value))), header(SHED_HEADER, PresentMatch(false))];
-        MatchPredicate { rule: Some(Rule::HttpResponseHeadersMatch(HttpHeadersMatch { headers })) }
+        message!(MatchPredicate { rule: Some(Rule::HttpResponseHeadersMatch(message!(HttpHeadersMatch { headers }))) })
     };
     let rules = vec![
         unless_shed(":status", MatchPattern::Prefix("5".to_owned())),
         unless_shed("grpc-status", MatchPattern::SafeRegex(regex(GRPC_SERVER_ERRORS))),
     ];
-    OutlierDetection { error_matcher: Some(MatchPredicate { rule: Some(Rule::OrMatch(MatchSet { rules })) }) }
+    message!(OutlierDetection {
+        error_matcher: Some(message!(MatchPredicate { rule: Some(Rule::OrMatch(message!(MatchSet { rules }))) })),
+    })
 }

@@ -15,6 +15,7 @@ use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::ClusterSpecifier;
 use weft_proto::envoy::kind::HashPolicy;
 use weft_proto::envoy::kind::hash_policy::{FilterState, PolicySpecifier};
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, filter::ConfigType};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::common::CONNECT_ATTEMPTS;
@@ -28,21 +29,21 @@ use crate::set::Resource;
 const SELECTOR_STATE: &str = set_filter_state::DESTINATION_ADDRESS;
 
 pub(super) fn listener(spec: &MeshGatewayListener, settings: &Settings) -> Resource {
-    let chains = spec.served_chains().into_iter().map(|(server_name, chain)| FilterChain {
-        name: server_name.clone(),
-        filter_chain_match: Some(FilterChainMatch { server_names: vec![server_name], ..FilterChainMatch::default() }),
-        filters: filters(chain, spec, settings),
-        ..FilterChain::default()
+    let chains = spec.served_chains().into_iter().map(|(server_name, chain)| {
+        message!(FilterChain {
+            name: server_name.clone(),
+            filter_chain_match: Some(message!(FilterChainMatch { server_names: vec![server_name] })),
+            filters: filters(chain, spec, settings),
+        })
     });
-    Resource::of(&Listener {
+    Resource::of(&message!(Listener {
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         listener_filters: vec![tls_inspector()],
         filter_chains: chains.collect(),
         tcp_keepalive: client_keepalive(&spec.bind, settings),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
-        ..Listener::default()
-    })
+    }))
 }
 
 /// The clusters of a hop, and their endpoints.
@@ -53,14 +54,14 @@ pub(super) fn hop(hop: &Hop, endpoints: &Endpoints) -> Vec<Resource> {
     if let Some(name) = &hop.ring {
         let (ring, assignment) = with_endpoints(hop, endpoints, endpoint::on_ring(name, endpoints));
         let (policy, lb_config) = cluster::balancer(Balance::RingHash { min_size: Some(1), max_size: None });
-        resources.push(Resource::of(&Cluster {
+        resources.push(Resource::of(&message!(Cluster {
             alt_stat_name: plain.alt_stat_name,
             lb_policy: policy.into(),
             lb_config,
             // The caller judges the endpoint, and must not get another one unnoticed.
             outlier_detection: None,
             ..ring
-        }));
+        })));
         resources.extend(assignment);
     }
     resources
@@ -90,20 +91,21 @@ fn filters(chain: &SniChain, spec: &MeshGatewayListener, settings: &Settings) ->
     if needs_path_filter {
         filters.push(read_path(chain, spec));
     } else if cluster.is_empty() {
-        filters.push(filter("envoy.filters.network.sni_cluster", any(&SniCluster {})));
+        filters.push(filter("envoy.filters.network.sni_cluster", any(&SniCluster::default())));
     }
 
     // The caller of a path tries another path itself.
     let has_only_paths = chain.is_for_paths() && !spec.merges_chains();
-    let by_selector = PolicySpecifier::FilterState(FilterState { key: SELECTOR_STATE.to_owned() });
-    let proxy = TcpProxy {
+    let by_selector = PolicySpecifier::FilterState(message!(FilterState { key: SELECTOR_STATE.to_owned() }));
+    let proxy = message!(TcpProxy {
         stat_prefix,
         cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
-        hash_policy: Vec::from_iter(needs_path_filter.then_some(HashPolicy { policy_specifier: Some(by_selector) })),
+        hash_policy: Vec::from_iter(
+            needs_path_filter.then_some(message!(HashPolicy { policy_specifier: Some(by_selector) }))
+        ),
         max_connect_attempts: Some(uint(if has_only_paths { 1 } else { CONNECT_ATTEMPTS })),
         access_log: access_log::of_filter(settings.access_log.as_ref()),
-        ..TcpProxy::default()
-    };
+    });
     filters.extend(connection::before(&spec.filters, filter("envoy.filters.network.tcp_proxy", any(&proxy))));
     filters
 }
@@ -130,5 +132,5 @@ fn read_path(chain: &SniChain, spec: &MeshGatewayListener) -> Filter {
 }
 
 fn filter(name: &str, config: Any) -> Filter {
-    Filter { name: name.to_owned(), config_type: Some(ConfigType::TypedConfig(config)) }
+    message!(Filter { name: name.to_owned(), config_type: Some(ConfigType::TypedConfig(config)) })
 }

@@ -30,6 +30,7 @@ use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpec
 use weft_proto::envoy::listener::{FilterChain, Listener, ListenerFilter, listener_filter};
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 use weft_proto::xds::r#type::matcher::v3::matcher::{OnMatch, on_match};
 use weft_proto::xds::r#type::matcher::v3::string_matcher::MatchPattern;
 
@@ -72,7 +73,7 @@ pub(super) fn resources(spec: &TransparentListener, trust_domain: &str, settings
         Coverage::Address(address) => {
             listener.name = on_demand::resource(address);
             listener.default_filter_chain = None;
-            listener.listener_filters = vec![ListenerFilter { name: ANSWER_FILTER.to_owned(), ..Default::default() }];
+            listener.listener_filters = vec![message!(ListenerFilter { name: ANSWER_FILTER.to_owned() })];
         }
 
         // Envoy sends unknown addresses to a chain that asks for a cluster, which leads to a copy of the listener.
@@ -106,9 +107,9 @@ fn asking_filter(networks: &BTreeSet<Network>, idle_timeout_ms: u64) -> Listener
         (FIRST_BYTES, on_demand::list(first_bytes)),
         (IDLE_TIMEOUT_MS, idle_timeout_ms.to_string()),
     ];
-    let fields = fields.map(|(key, text)| (key.to_owned(), Value { kind: Some(Kind::StringValue(text)) }));
-    let config = listener_filter::ConfigType::TypedConfig(any(&Struct { fields: fields.into() }));
-    ListenerFilter { name: FILTER.to_owned(), config_type: Some(config), ..ListenerFilter::default() }
+    let fields = fields.map(|(key, text)| (key.to_owned(), message!(Value { kind: Some(Kind::StringValue(text)) })));
+    let config = listener_filter::ConfigType::TypedConfig(any(&message!(Struct { fields: fields.into() })));
+    message!(ListenerFilter { name: FILTER.to_owned(), config_type: Some(config) })
 }
 
 /// Selects the asking chain for the addresses in `networks` that have no answer yet. `others` decides about the rest.
@@ -125,20 +126,20 @@ fn unknown(
         conditions.push(matcher::not(called(MatchPattern::Exact(address.to_string()))));
     }
     let matcher = matcher::either(matcher::all(conditions), select(CHAIN), others);
-    OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))), ..OnMatch::default() }
+    message!(OnMatch { on_match: Some(on_match::OnMatch::Matcher(Box::new(matcher))) })
 }
 
 /// The copy of the listener. It closes the connections to addresses without an answer.
 fn internal(mut listener: Listener) -> Listener {
-    listener.filter_chains.push(FilterChain { name: CHAIN.to_owned(), ..FilterChain::default() });
-    Listener {
+    listener.filter_chains.push(message!(FilterChain { name: CHAIN.to_owned() }));
+    message!(Listener {
         name: INTERNAL_LISTENER.to_owned(),
         address: None,
         additional_addresses: Vec::new(),
         transparent: None,
-        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig {})),
+        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig::default())),
         ..listener
-    }
+    })
 }
 
 /// This chain depends on no setting, because a change would close its connections to all destinations.
@@ -149,43 +150,43 @@ fn asking_chain() -> FilterChain {
         ("envoy.filters.listener.original_dst.local_ip", "%DOWNSTREAM_LOCAL_ADDRESS%", SharedWithUpstream::Once),
         ("envoy.filters.listener.original_dst.remote_ip", "%DOWNSTREAM_REMOTE_ADDRESS%", SharedWithUpstream::Once),
     ]);
-    let proxy = TcpProxy {
+    let proxy = message!(TcpProxy {
         stat_prefix: STATS.to_owned(),
         cluster_specifier: Some(ClusterSpecifier::Cluster(STATS.to_owned())),
-        on_demand: Some(OnDemand { odcds_config: Some(ads()), timeout: Some(millis(WAIT_MS)), ..OnDemand::default() }),
+        on_demand: Some(message!(OnDemand { odcds_config: Some(ads()), timeout: Some(millis(WAIT_MS)) })),
         // The chain of the destination has the timeout.
         idle_timeout: Some(millis(0)),
-        ..TcpProxy::default()
-    };
+    });
     let filters = vec![state, network("envoy.filters.network.tcp_proxy", any(&proxy))];
-    FilterChain { name: CHAIN.to_owned(), filters, ..FilterChain::default() }
+    message!(FilterChain { name: CHAIN.to_owned(), filters })
 }
 
 /// The cluster for which the first connections to an address wait.
 fn cluster(called: IpAddr) -> Resource {
-    let socket = |name: &str, config| TransportSocket {
-        name: format!("envoy.transport_sockets.{name}"),
-        config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
+    let socket = |name: &str, config| {
+        message!(TransportSocket {
+            name: format!("envoy.transport_sockets.{name}"),
+            config_type: Some(transport_socket::ConfigType::TypedConfig(config)),
+        })
     };
-    let transport_socket = Some(socket("raw_buffer", any(&RawBuffer {})));
-    let transport = InternalUpstreamTransport { transport_socket, ..InternalUpstreamTransport::default() };
-    Resource::of(&Cluster {
+    let transport_socket = Some(socket("raw_buffer", any(&RawBuffer::default())));
+    let transport = message!(InternalUpstreamTransport { transport_socket });
+    Resource::of(&message!(Cluster {
         name: on_demand::resource(called),
         alt_stat_name: STATS.to_owned(),
         circuit_breakers: Some(circuit_breakers(&Limits::default(), RetryBudget::default())),
         transport_socket: Some(socket("internal_upstream", any(&transport))),
         load_assignment: Some(internal_endpoint(on_demand::resource(called), INTERNAL_LISTENER)),
-        ..Cluster::default()
-    })
+    }))
 }
 
 /// The endpoints of a cluster that leads to an internal listener.
 pub(super) fn internal_endpoint(cluster_name: String, listener: &str) -> ClusterLoadAssignment {
     let address_name_specifier = Some(AddressNameSpecifier::ServerListenerName(listener.to_owned()));
-    let listener = EnvoyInternalAddress { address_name_specifier, ..EnvoyInternalAddress::default() };
-    let address = Some(Address { address: Some(address::Address::EnvoyInternalAddress(listener)) });
-    let host_identifier = Some(HostIdentifier::Endpoint(Endpoint { address, ..Endpoint::default() }));
-    let lb_endpoints = vec![LbEndpoint { host_identifier, ..LbEndpoint::default() }];
-    let endpoints = vec![LocalityLbEndpoints { lb_endpoints, ..LocalityLbEndpoints::default() }];
-    ClusterLoadAssignment { cluster_name, endpoints, ..ClusterLoadAssignment::default() }
+    let listener = message!(EnvoyInternalAddress { address_name_specifier });
+    let address = Some(message!(Address { address: Some(address::Address::EnvoyInternalAddress(listener)) }));
+    let host_identifier = Some(HostIdentifier::Endpoint(message!(Endpoint { address })));
+    let lb_endpoints = vec![message!(LbEndpoint { host_identifier })];
+    let endpoints = vec![message!(LocalityLbEndpoints { lb_endpoints })];
+    message!(ClusterLoadAssignment { cluster_name, endpoints })
 }

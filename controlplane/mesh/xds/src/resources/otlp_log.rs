@@ -11,6 +11,7 @@ use weft_proto::envoy::core::{BackoffStrategy, GrpcService, HeaderValue, RetryPo
 use weft_proto::envoy::extension::open_telemetry_access_log::OpenTelemetryAccessLogConfig;
 use weft_proto::envoy::otlp_values::{AnyValue, KeyValue, KeyValueList, any_value};
 use weft_proto::google::protobuf::Duration;
+use weft_proto::message;
 
 use super::common::{grpc_service_at, millis, uint};
 
@@ -18,11 +19,11 @@ const BACK_OFF_BASE_MS: u64 = 1000;
 const BACK_OFF_MAX_MS: u64 = 30_000;
 
 pub(super) fn log(OtlpLog { cluster, settings }: &OtlpLog) -> AccessLog {
-    let config = OpenTelemetryAccessLogConfig {
-        grpc_service: Some(GrpcService {
+    let config = message!(OpenTelemetryAccessLogConfig {
+        grpc_service: Some(message!(GrpcService {
             retry_policy: settings.retry_policy.map(retries),
             ..service(cluster, &settings.grpc_service)
-        }),
+        })),
         log_name: settings.log_name.clone(),
         buffer_flush_interval: duration(settings.buffer_flush_interval),
         buffer_size_bytes: Some(settings.buffer_size_bytes).filter(|bytes| *bytes > 0).map(uint),
@@ -30,37 +31,35 @@ pub(super) fn log(OtlpLog { cluster, settings }: &OtlpLog) -> AccessLog {
         body: (!settings.body.is_empty()).then(|| text(&settings.body)),
         attributes: Some(pairs(&settings.attributes)),
         resource_attributes: Some(pairs(&settings.resource_attributes)),
-        ..OpenTelemetryAccessLogConfig::default()
-    };
-    AccessLog {
+    });
+    message!(AccessLog {
         name: "envoy.access_loggers.open_telemetry".to_owned(),
         config_type: Some(access_log::ConfigType::TypedConfig(any(&config))),
-        ..AccessLog::default()
-    }
+    })
 }
 
 fn service(cluster: &str, service: &ExtensionGrpcService) -> GrpcService {
-    let header = |ExtensionHeader { key, value }: &ExtensionHeader| HeaderValue {
-        key: key.to_ascii_lowercase(),
-        value: value.clone(),
-        ..HeaderValue::default()
+    let header = |ExtensionHeader { key, value }: &ExtensionHeader| {
+        message!(HeaderValue { key: key.to_ascii_lowercase(), value: value.clone() })
     };
-    GrpcService {
+    message!(GrpcService {
         timeout: duration(service.target.timeout),
         initial_metadata: service.initial_metadata.iter().map(header).collect(),
         ..grpc_service_at(cluster.to_owned(), service.authority.clone())
-    }
+    })
 }
 
 fn retries(LogRetries { retry_back_off, num_retries }: LogRetries) -> RetryPolicy {
     let base = set_ms(retry_back_off.base_interval).unwrap_or(BACK_OFF_BASE_MS);
     // Envoy rejects a maximum below the base.
     let max = set_ms(retry_back_off.max_interval).unwrap_or(BACK_OFF_MAX_MS).max(base);
-    RetryPolicy {
-        retry_back_off: Some(BackoffStrategy { base_interval: Some(millis(base)), max_interval: Some(millis(max)) }),
+    message!(RetryPolicy {
+        retry_back_off: Some(message!(BackoffStrategy {
+            base_interval: Some(millis(base)),
+            max_interval: Some(millis(max)),
+        })),
         num_retries: Some(uint(num_retries)),
-        ..RetryPolicy::default()
-    }
+    })
 }
 
 fn set_ms(duration: GoDuration) -> Option<u64> {
@@ -72,11 +71,12 @@ fn duration(duration: GoDuration) -> Option<Duration> {
 }
 
 fn pairs(pairs: &BTreeMap<String, String>) -> KeyValueList {
-    let pair =
-        |(key, value): (&String, &String)| KeyValue { key: key.clone(), value: Some(text(value)), key_strindex: 0 };
-    KeyValueList { values: pairs.iter().map(pair).collect() }
+    let pair = |(key, value): (&String, &String)| {
+        message!(KeyValue { key: key.clone(), value: Some(text(value)), key_strindex: 0 })
+    };
+    message!(KeyValueList { values: pairs.iter().map(pair).collect() })
 }
 
 fn text(text: &str) -> AnyValue {
-    AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) }
+    message!(AnyValue { value: Some(any_value::Value::StringValue(text.to_owned())) })
 }

@@ -16,6 +16,7 @@ use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::listener::Listener;
 use weft_proto::envoy::route::RouteConfiguration;
+use weft_proto::message;
 
 use super::{Built, custom_json};
 use crate::set::{Body, Resource, ResourceType};
@@ -88,9 +89,9 @@ fn closed(built: Built) -> Built {
         if kind == ResourceType::Cluster {
             let Cluster { name, connect_timeout, transport_socket, typed_extension_protocol_options, .. } =
                 Cluster::from_slice(body).ok()?;
-            let load_assignment = Some(ClusterLoadAssignment { cluster_name: name.clone(), ..Default::default() });
-            let empty = Cluster { name, connect_timeout, load_assignment, ..Cluster::default() };
-            Some(Resource::of(&Cluster { transport_socket, typed_extension_protocol_options, ..empty }))
+            let load_assignment = Some(message!(ClusterLoadAssignment { cluster_name: name.clone() }));
+            let empty = message!(Cluster { name, connect_timeout, load_assignment });
+            Some(Resource::of(&message!(Cluster { transport_socket, typed_extension_protocol_options, ..empty })))
         } else if kind == ResourceType::RouteConfiguration {
             let mut table = RouteConfiguration::from_slice(body).ok()?;
             for host in &mut table.virtual_hosts {

@@ -5,6 +5,7 @@ use weft_mesh::plan::{GatewayPart, ListenerForm, plan};
 use weft_mesh::{Part, ProxyId};
 use weft_proto::Decode as _;
 use weft_proto::envoy::listener::{FilterChain, Listener};
+use weft_proto::message;
 use weft_state::{State, StateView};
 
 use super::SharedResources;
@@ -58,7 +59,7 @@ fn split(mut listener: Listener) -> (Listener, Vec<FilterChain>) {
     let chains = std::mem::take(&mut listener.filter_chains).into_iter().chain(listener.default_filter_chain.take());
     let chains = chains.filter(|chain| !chain.filters.is_empty() && !chain.name.starts_with(DENIED_CHAIN)).collect();
     // Envoy's comparison does not notice the empty message of the balancer.
-    (Listener { filter_chain_matcher: None, connection_balance_config: None, ..listener }, chains)
+    (message!(Listener { filter_chain_matcher: None, connection_balance_config: None, ..listener }), chains)
 }
 
 fn label(chain: &FilterChain) -> &str {

@@ -5,6 +5,7 @@ use weft_names::detection::TAP_PREFIX;
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 
 use crate::set::{Name, Resource, ResourceSet, ResourceType};
 
@@ -45,6 +46,7 @@ pub fn tapped(set: &ResourceSet, percent: u8, of_clusters: &[(Name, u8)]) -> Res
 
 fn with(logs: &[&str], taps: Vec<(String, u8)>) -> Resource {
     let shares = logs.iter().map(|key| ((*key).to_owned(), 100)).chain(taps);
-    let fields = shares.map(|(key, share)| (key, Value { kind: Some(Kind::NumberValue(share.into())) })).collect();
-    Resource::of(&Runtime { name: NAME.to_owned(), layer: Some(Struct { fields }) })
+    let fields =
+        shares.map(|(key, share)| (key, message!(Value { kind: Some(Kind::NumberValue(share.into())) }))).collect();
+    Resource::of(&message!(Runtime { name: NAME.to_owned(), layer: Some(message!(Struct { fields })) }))
 }

@@ -11,6 +11,7 @@ use weft_proto::envoy::extension::tls::spiffe_cert_validator_config::TrustDomain
 use weft_proto::envoy::extension::tls::{
     CertificateValidationContext, Secret, SpiffeCertValidatorConfig, SubjectAltNameMatcher, TlsCertificate, secret,
 };
+use weft_proto::message;
 use weft_state::StateView;
 
 use crate::set::Resource;
@@ -35,12 +36,11 @@ pub(super) fn of_peer(peer: &str) -> String {
 /// The SDS secret with a proxy's certificate and its private key.
 #[must_use]
 pub fn leaf(leaf: &Leaf) -> Resource {
-    let certificate = TlsCertificate {
+    let certificate = message!(TlsCertificate {
         certificate_chain: Some(inline(&leaf.cert_pem)),
         private_key: Some(inline(&leaf.private_key_pem.0)),
-        ..TlsCertificate::default()
-    };
-    Resource::of(&Secret { name: LEAF.to_owned(), r#type: Some(secret::Type::TlsCertificate(certificate)) })
+    });
+    Resource::of(&message!(Secret { name: LEAF.to_owned(), r#type: Some(secret::Type::TlsCertificate(certificate)) }))
 }
 
 /// The SDS secret with the root certificates in PEM.
@@ -51,7 +51,7 @@ pub fn roots(pem: &str) -> Resource {
 
 /// An SDS secret with the root certificates and the only names that they may vouch for.
 pub(super) fn roots_for(name: String, pem: &str, names: Vec<SubjectAltNameMatcher>) -> Resource {
-    validation(name, CertificateValidationContext { match_typed_subject_alt_names: names, ..trusting(pem) })
+    validation(name, message!(CertificateValidationContext { match_typed_subject_alt_names: names, ..trusting(pem) }))
 }
 
 /// The SDS secret with the root certificates of cluster peers, or without a `bundle` with those of this mesh alone.
@@ -91,26 +91,27 @@ pub(super) fn trust_bundle(
 }
 
 fn trusting(pem: &str) -> CertificateValidationContext {
-    CertificateValidationContext { trusted_ca: Some(inline(pem)), ..Default::default() }
+    message!(CertificateValidationContext { trusted_ca: Some(inline(pem)) })
 }
 
 /// Verifies a certificate with the roots of the trust domain in its SPIFFE ID, and with no others.
 fn by_trust_domain<'a>(bundles: impl Iterator<Item = &'a Trust>) -> CertificateValidationContext {
-    let domain = |trust: &Trust| TrustDomain {
-        name: trust.domain.clone(),
-        trust_bundle: Some(inline(&trust.roots_pem)),
-        ..TrustDomain::default()
+    let domain = |trust: &Trust| {
+        message!(TrustDomain { name: trust.domain.clone(), trust_bundle: Some(inline(&trust.roots_pem)) })
     };
-    let config = SpiffeCertValidatorConfig { trust_domains: bundles.map(domain).collect(), trust_bundles: None };
-    let validator =
-        TypedExtensionConfig { name: "envoy.tls.cert_validator.spiffe".to_owned(), typed_config: Some(any(&config)) };
-    CertificateValidationContext { custom_validator_config: Some(validator), ..Default::default() }
+    let config =
+        message!(SpiffeCertValidatorConfig { trust_domains: bundles.map(domain).collect(), trust_bundles: None });
+    let validator = message!(TypedExtensionConfig {
+        name: "envoy.tls.cert_validator.spiffe".to_owned(),
+        typed_config: Some(any(&config)),
+    });
+    message!(CertificateValidationContext { custom_validator_config: Some(validator) })
 }
 
 fn validation(name: String, context: CertificateValidationContext) -> Resource {
-    Resource::of(&Secret { name, r#type: Some(secret::Type::ValidationContext(context)) })
+    Resource::of(&message!(Secret { name, r#type: Some(secret::Type::ValidationContext(context)) }))
 }
 
 fn inline(text: &str) -> DataSource {
-    DataSource { specifier: Some(data_source::Specifier::InlineString(text.to_owned())), ..DataSource::default() }
+    message!(DataSource { specifier: Some(data_source::Specifier::InlineString(text.to_owned())) })
 }

@@ -6,6 +6,7 @@ use weft_names::caller_address::NETWORKS_CHAIN;
 use weft_proto::envoy::extension::ip_matcher::Ip;
 use weft_proto::envoy::extension::network_inputs::DirectSourceIpInput;
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
+use weft_proto::message;
 use weft_proto::xds::r#type::matcher::v3::matcher::MatcherType;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::FieldMatcher;
 
@@ -24,12 +25,11 @@ pub(super) fn add(listener: &mut Listener, inbound: &Inbound, settings: &Setting
 /// new chain, they would reject the listener.
 fn add_default_chain(listener: &mut Listener, inbound: &Inbound, settings: &Settings) {
     let source_prefix_ranges = inbound.networks.iter().map(matcher::cidr_range).collect();
-    listener.default_filter_chain = Some(FilterChain {
+    listener.default_filter_chain = Some(message!(FilterChain {
         name: NETWORKS_CHAIN.to_owned(),
-        filter_chain_match: Some(FilterChainMatch { source_prefix_ranges, ..FilterChainMatch::default() }),
+        filter_chain_match: Some(message!(FilterChainMatch { source_prefix_ranges })),
         filters: filter::plain_text(inbound, settings),
-        ..FilterChain::default()
-    });
+    }));
 }
 
 /// Envoy closes the connections of a chain that is changed or removed, so networks do not share one.
@@ -39,11 +39,12 @@ fn add_chain_per_network(listener: &mut Listener, inbound: &Inbound, settings: &
 
     for network in inbound.networks.iter().filter(|network| network.address().is_ipv4() || inbound.accepts_ipv6()) {
         let name = format!("from {network}");
-        let range = Ip { cidr_ranges: vec![matcher::cidr_range(network)], stat_prefix: "source_networks".to_owned() };
-        list.matchers.push(FieldMatcher {
+        let range =
+            message!(Ip { cidr_ranges: vec![matcher::cidr_range(network)], stat_prefix: "source_networks".to_owned() });
+        list.matchers.push(message!(FieldMatcher {
             predicate: Some(matcher::custom(&DirectSourceIpInput::default(), &range)),
             on_match: Some(matcher::select(&name)),
-        });
+        }));
 
         // The public must not cause work for the servers.
         let filters = if network.is_everybody() {
@@ -51,6 +52,6 @@ fn add_chain_per_network(listener: &mut Listener, inbound: &Inbound, settings: &
         } else {
             filter::plain_text(inbound, settings)
         };
-        listener.filter_chains.push(FilterChain { name, filters, ..FilterChain::default() });
+        listener.filter_chains.push(message!(FilterChain { name, filters }));
     }
 }

@@ -13,6 +13,7 @@ use weft_proto::envoy::kind::Percent;
 use weft_proto::envoy::trace::tracing::{Http as Provider, http::ConfigType};
 use weft_proto::envoy::trace::zipkin_config::{CollectorEndpointVersion, TraceContextOption};
 use weft_proto::envoy::trace::{OpenTelemetryConfig, ZipkinConfig};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::common::{boolean, grpc_service_at, millionths, millis};
@@ -38,13 +39,13 @@ pub(super) enum Place {
 /// The `tracing` of a listener. `None` if the user's JSON is invalid.
 pub(super) fn tracing(asked: &Asked, place: Place) -> Option<Tracing> {
     match asked {
-        Asked::Plain(tracer) => Some(Tracing {
+        Asked::Plain(tracer) => Some(message!(Tracing {
             spawn_upstream_span: Some(boolean(place != Place::Sidecar)),
             no_context_propagation: place == Place::Egress,
             ..plain(tracer)
-        }),
+        })),
         // As with Consul, Envoy only traces requests that already have the headers of a sampled trace.
-        Asked::Bootstrap => Some(Tracing { random_sampling: Some(Percent { value: 0.0 }), ..Tracing::default() }),
+        Asked::Bootstrap => Some(message!(Tracing { random_sampling: Some(message!(Percent { value: 0.0 })) })),
         Asked::Custom(json) => custom_json::read(json).ok(),
     }
 }
@@ -104,33 +105,37 @@ fn plain(tracer: &Tracer) -> Tracing {
         CollectorProtocol::Otlp => ("envoy.tracers.opentelemetry", open_telemetry(tracer), 100.0),
         CollectorProtocol::Zipkin => ("envoy.tracers.zipkin", zipkin(tracer), f64::from(tracer.millionths) / 10_000.0),
     };
-    Tracing {
-        random_sampling: Some(Percent { value: percent }),
-        provider: Some(Provider { name: name.to_owned(), config_type: Some(ConfigType::TypedConfig(config)) }),
-        ..Tracing::default()
-    }
+    message!(Tracing {
+        random_sampling: Some(message!(Percent { value: percent })),
+        provider: Some(message!(Provider {
+            name: name.to_owned(),
+            config_type: Some(ConfigType::TypedConfig(config)),
+        })),
+    })
 }
 
 fn open_telemetry(Tracer { service, collector, millionths: share }: &Tracer) -> Any {
-    let sampler = |name: &str, config| TypedExtensionConfig {
-        name: format!("envoy.tracers.opentelemetry.samplers.{name}"),
-        typed_config: Some(config),
+    let sampler = |name: &str, config| {
+        message!(TypedExtensionConfig {
+            name: format!("envoy.tracers.opentelemetry.samplers.{name}"),
+            typed_config: Some(config),
+        })
     };
-    let by_id = any(&TraceIdRatioBasedSamplerConfig { sampling_percentage: Some(millionths(*share)) });
-    let by_parent = any(&ParentBasedSamplerConfig { wrapped_sampler: Some(sampler("trace_id_ratio_based", by_id)) });
+    let by_id = any(&message!(TraceIdRatioBasedSamplerConfig { sampling_percentage: Some(millionths(*share)) }));
+    let by_parent =
+        any(&message!(ParentBasedSamplerConfig { wrapped_sampler: Some(sampler("trace_id_ratio_based", by_id)) }));
     let mut grpc_service = grpc_service_at(collector.cluster(), collector.address.to_string());
     grpc_service.timeout = Some(millis(EXPORT_TIMEOUT_MS));
-    any(&OpenTelemetryConfig {
+    any(&message!(OpenTelemetryConfig {
         grpc_service: Some(grpc_service),
         service_name: service.to_string(),
         sampler: Some(sampler("parent_based", by_parent)),
-        ..OpenTelemetryConfig::default()
-    })
+    }))
 }
 
 /// Zipkin's tracer takes the service name from the `cluster` of Envoy's node.
 fn zipkin(Tracer { collector, .. }: &Tracer) -> Any {
-    any(&ZipkinConfig {
+    any(&message!(ZipkinConfig {
         collector_cluster: collector.cluster(),
         collector_hostname: collector.address.to_string(),
         collector_endpoint: "/api/v2/spans".to_owned(),
@@ -139,6 +144,5 @@ fn zipkin(Tracer { collector, .. }: &Tracer) -> Any {
         // OpenTelemetry does not allow two spans with one ID.
         shared_span_context: Some(boolean(false)),
         trace_context_option: TraceContextOption::UseB3WithW3cPropagation.into(),
-        ..ZipkinConfig::default()
-    })
+    }))
 }

@@ -24,6 +24,7 @@ use weft_proto::envoy::extension::tls::{
     TlsParameters, UpstreamTlsContext, downstream_tls_context, subject_alt_name_matcher,
 };
 use weft_proto::envoy::matcher::StringMatcher;
+use weft_proto::message;
 
 use super::common::{ads, boolean, exact, grpc_service, matching, millis, uint};
 use super::secret::{CALLERS, LEAF, ROOTS, of_linked_callers, of_peer};
@@ -69,7 +70,7 @@ pub(super) fn downstream_with(
             vec![secret(&LeafRequest::Linked(inbound.service.clone()).secret())];
     }
 
-    let context = DownstreamTlsContext {
+    let context = message!(DownstreamTlsContext {
         common_tls_context: Some(common),
         require_client_certificate: Some(boolean(true)),
         // Disable TLS session resumption: a resumed session would still be accepted after its certificate or root has
@@ -78,8 +79,7 @@ pub(super) fn downstream_with(
         session_ticket_keys_type: Some(
             downstream_tls_context::SessionTicketKeysType::DisableStatelessSessionResumption(true),
         ),
-        ..DownstreamTlsContext::default()
-    };
+    });
     socket(any(&context))
 }
 
@@ -103,7 +103,7 @@ pub(super) fn to_target(rules: &TlsRules, spec: &Cluster, domains: Domains<'_>) 
     } else {
         verifying(rules, spec.protocol, &target.sni(domains.current), &identities(target, domains), ROOTS)
     };
-    socket(any(&UpstreamTlsContext { auto_host_sni: spec.paths == PathSupport::HostNames, ..context }))
+    socket(any(&message!(UpstreamTlsContext { auto_host_sni: spec.paths == PathSupport::HostNames, ..context })))
 }
 
 /// The SPIFFE IDs that a target in this mesh may present.
@@ -126,62 +126,59 @@ fn verifying(
         Protocol::Http => &["http/1.1"],
         Protocol::Http2 | Protocol::Grpc => &["h2"],
     };
-    UpstreamTlsContext {
+    message!(UpstreamTlsContext {
         common_tls_context: Some(common(rules, alpn, identities.iter().map(|id| uri(exact(id))).collect(), roots)),
         sni: weft_names::server_name::for_tls(sni),
-        ..UpstreamTlsContext::default()
-    }
+    })
 }
 
 /// The TLS transport socket of a gateway's listener for clients outside the mesh.
 pub(super) fn edge(spec: &EdgeTls, is_http: bool) -> TransportSocket {
     let verifies = !spec.client_roots.is_empty();
-    let clients = CertificateValidationContext {
+    let clients = message!(CertificateValidationContext {
         max_verify_depth: spec.verify_depth.map(uint),
         ..trusting(&spec.client_roots, Vec::new())
-    };
-    let common = CommonTlsContext {
+    });
+    let common = message!(CommonTlsContext {
         tls_params: Some(parameters(&spec.rules)),
         tls_certificate_sds_secret_configs: spec.certificates.iter().map(referenced).collect(),
         validation_context_type: verifies.then_some(ValidationContextType::ValidationContext(clients)),
         alpn_protocols: if is_http { vec!["h2".to_owned(), "http/1.1".to_owned()] } else { Vec::new() },
-        ..CommonTlsContext::default()
-    };
-    socket(any(&DownstreamTlsContext {
+    });
+    socket(any(&message!(DownstreamTlsContext {
         common_tls_context: Some(common),
         require_client_certificate: verifies.then(|| boolean(true)),
         // A resumed session would be accepted after the client's certificate has expired.
         disable_stateful_session_resumption: verifies,
         session_ticket_keys_type: verifies
             .then_some(downstream_tls_context::SessionTicketKeysType::DisableStatelessSessionResumption(true)),
-        ..DownstreamTlsContext::default()
-    }))
+    })))
 }
 
 /// The TLS transport socket from an API gateway to an application.
 pub(super) fn to_backend(spec: &TlsBackendCluster) -> TransportSocket {
     use subject_alt_name_matcher::SanType;
-    let matcher = |name: &String| SubjectAltNameMatcher {
-        san_type: if name.contains(':') { SanType::Uri } else { SanType::Dns }.into(),
-        ..uri(exact(name))
+    let matcher = |name: &String| {
+        message!(SubjectAltNameMatcher {
+            san_type: if name.contains(':') { SanType::Uri } else { SanType::Dns }.into(),
+            ..uri(exact(name))
+        })
     };
     let validation = if spec.roots.is_empty() {
-        ValidationContextType::ValidationContext(CertificateValidationContext {
+        ValidationContextType::ValidationContext(message!(CertificateValidationContext {
             trust_chain_verification: TrustChainVerification::AcceptUntrusted.into(),
-            ..CertificateValidationContext::default()
-        })
+        }))
     } else {
         ValidationContextType::ValidationContext(trusting(&spec.roots, spec.names.iter().map(matcher).collect()))
     };
 
-    let common = CommonTlsContext {
+    let common = message!(CommonTlsContext {
         tls_params: Some(parameters(&TlsRules { min: TlsVersion::V1_2, ..TlsRules::default() })),
         alpn_protocols: vec![if spec.cluster.protocol == Protocol::Http { "http/1.1" } else { "h2" }.to_owned()],
         validation_context_type: Some(validation),
-        ..CommonTlsContext::default()
-    };
+    });
     let sni = spec.server_name.clone();
-    socket(any(&UpstreamTlsContext { common_tls_context: Some(common), sni, ..UpstreamTlsContext::default() }))
+    socket(any(&message!(UpstreamTlsContext { common_tls_context: Some(common), sni })))
 }
 
 /// Accepts the certificates of these CAs that have one of the names, or without `names` all of them.
@@ -189,11 +186,10 @@ fn trusting(pem: &str, names: Vec<SubjectAltNameMatcher>) -> CertificateValidati
     // Envoy cannot read indented PEM, which a heredoc often has.
     let specifier =
         Some(data_source::Specifier::InlineString(pem.lines().flat_map(|line| [line.trim(), "\n"]).collect()));
-    CertificateValidationContext {
-        trusted_ca: Some(DataSource { specifier, ..DataSource::default() }),
+    message!(CertificateValidationContext {
+        trusted_ca: Some(message!(DataSource { specifier })),
         match_typed_subject_alt_names: names,
-        ..CertificateValidationContext::default()
-    }
+    })
 }
 
 /// The TLS transport socket from a terminating gateway to a service, whose certificate must have one of `names` unless
@@ -202,97 +198,84 @@ pub(super) fn origination(spec: &Origination, protocol: Protocol, names: &BTreeS
     use subject_alt_name_matcher::SanType;
 
     let is_ip = |name: &String| name.parse::<IpAddr>().is_ok();
-    let matcher = |name: &String| SubjectAltNameMatcher {
-        san_type: if is_ip(name) { SanType::IpAddress } else { SanType::Dns }.into(),
-        matcher: Some(exact(name)),
-        ..SubjectAltNameMatcher::default()
+    let matcher = |name: &String| {
+        message!(SubjectAltNameMatcher {
+            san_type: if is_ip(name) { SanType::IpAddress } else { SanType::Dns }.into(),
+            matcher: Some(exact(name)),
+        })
     };
     let accepted_names = if spec.accepts_any_name { Vec::new() } else { names.iter().map(matcher).collect() };
-    let validation = CombinedCertificateValidationContext {
-        default_validation_context: Some(CertificateValidationContext {
+    let validation = message!(CombinedCertificateValidationContext {
+        default_validation_context: Some(message!(CertificateValidationContext {
             match_typed_subject_alt_names: accepted_names,
-            ..CertificateValidationContext::default()
-        }),
+        })),
         validation_context_sds_secret_config: Some(secret(&spec.roots)),
-        ..CombinedCertificateValidationContext::default()
-    };
+    });
 
     let is_http2 = matches!(protocol, Protocol::Http2 | Protocol::Grpc);
-    let common = CommonTlsContext {
+    let common = message!(CommonTlsContext {
         tls_params: Some(parameters(&TlsRules { min: TlsVersion::V1_2, ..TlsRules::default() })),
         tls_certificate_sds_secret_configs: spec.certificate.iter().map(|name| secret(name)).collect(),
         alpn_protocols: is_http2.then(|| "h2".to_owned()).into_iter().collect(),
         validation_context_type: Some(ValidationContextType::CombinedValidationContext(validation)),
-        ..CommonTlsContext::default()
-    };
+    });
 
     // A single host name is also the server name (SNI).
     let only = names.first().filter(|name| names.len() == 1 && !is_ip(name));
-    socket(any(&UpstreamTlsContext {
+    socket(any(&message!(UpstreamTlsContext {
         common_tls_context: Some(common),
         sni: only.cloned().unwrap_or_default(),
         // With several host names, Envoy sends each endpoint's host name as the SNI.
         auto_host_sni: only.is_none() && !names.iter().any(is_ip),
-        ..UpstreamTlsContext::default()
-    }))
+    })))
 }
 
 /// A secret from the agent, or from the SDS server of the user.
 fn referenced(reference: &SecretRef) -> SdsSecretConfig {
     let Some(cluster) = &reference.server else { return secret(&reference.name) };
-    let server = ApiConfigSource {
+    let server = message!(ApiConfigSource {
         api_type: api_config_source::ApiType::Grpc.into(),
         transport_api_version: ApiVersion::V3.into(),
         grpc_services: vec![grpc_service(cluster.clone())],
-        ..ApiConfigSource::default()
-    };
-    let source = ConfigSource {
+    });
+    let source = message!(ConfigSource {
         config_source_specifier: Some(config_source::ConfigSourceSpecifier::ApiConfigSource(server)),
         resource_api_version: ApiVersion::V3.into(),
         // Envoy starts its other listeners after this time; this one refuses connections until it has the secret.
         initial_fetch_timeout: Some(millis(5000)),
-        ..ConfigSource::default()
-    };
-    SdsSecretConfig { name: reference.name.clone(), sds_config: Some(source) }
+    });
+    message!(SdsSecretConfig { name: reference.name.clone(), sds_config: Some(source) })
 }
 
 fn uri(matcher: StringMatcher) -> SubjectAltNameMatcher {
-    SubjectAltNameMatcher {
-        san_type: subject_alt_name_matcher::SanType::Uri.into(),
-        matcher: Some(matcher),
-        ..SubjectAltNameMatcher::default()
-    }
+    message!(SubjectAltNameMatcher { san_type: subject_alt_name_matcher::SanType::Uri.into(), matcher: Some(matcher) })
 }
 
 fn common(rules: &TlsRules, alpn: &[&str], peers: Vec<SubjectAltNameMatcher>, roots: &str) -> CommonTlsContext {
-    let validation = CombinedCertificateValidationContext {
-        default_validation_context: Some(CertificateValidationContext {
+    let validation = message!(CombinedCertificateValidationContext {
+        default_validation_context: Some(message!(CertificateValidationContext {
             match_typed_subject_alt_names: peers,
-            ..CertificateValidationContext::default()
-        }),
+        })),
         validation_context_sds_secret_config: Some(secret(roots)),
-        ..CombinedCertificateValidationContext::default()
-    };
-    CommonTlsContext {
+    });
+    message!(CommonTlsContext {
         tls_params: Some(parameters(rules)),
         tls_certificate_sds_secret_configs: vec![secret(LEAF)],
         alpn_protocols: alpn.iter().map(|name| (*name).to_owned()).collect(),
         validation_context_type: Some(ValidationContextType::CombinedValidationContext(validation)),
-        ..CommonTlsContext::default()
-    }
+    })
 }
 
 fn secret(name: &str) -> SdsSecretConfig {
-    SdsSecretConfig { name: name.to_owned(), sds_config: Some(ads()) }
+    message!(SdsSecretConfig { name: name.to_owned(), sds_config: Some(ads()) })
 }
 
 fn parameters(rules: &TlsRules) -> TlsParameters {
-    TlsParameters {
+    message!(TlsParameters {
         tls_minimum_protocol_version: version(rules.min).into(),
         tls_maximum_protocol_version: version(rules.max).into(),
         cipher_suites: rules.ciphers.iter().map(|name| (*name).to_owned()).collect(),
-        ..TlsParameters::default()
-    }
+    })
 }
 
 fn version(version: TlsVersion) -> TlsProtocol {
@@ -303,8 +286,8 @@ fn version(version: TlsVersion) -> TlsProtocol {
 }
 
 pub(super) fn socket(context: weft_proto::Any) -> TransportSocket {
-    TransportSocket {
+    message!(TransportSocket {
         name: "envoy.transport_sockets.tls".to_owned(),
         config_type: Some(transport_socket::ConfigType::TypedConfig(context)),
-    }
+    })
 }

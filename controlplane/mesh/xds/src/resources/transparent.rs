@@ -19,6 +19,7 @@ use weft_proto::envoy::listener::listener_filter_chain_match_predicate::{MatchSe
 use weft_proto::envoy::listener::{Filter, FilterChain, Listener, ListenerFilter, ListenerFilterChainMatchPredicate};
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 use weft_proto::xds::r#type::matcher::v3::Matcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::FieldMatcher;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_tree::{MatchMap, TreeType};
@@ -36,23 +37,23 @@ const INSPECTION_MS: u64 = 1000;
 /// The listener to which the kernel redirects the application's connections. It selects a filter chain by the called
 /// address, and its default chain handles egress.
 pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings: &Settings) -> Listener {
-    let chains = spec.chains.iter().map(|(name, chain)| FilterChain {
-        name: name.clone(),
-        metadata: chain_metadata(chain, spec.form),
-        filters: chain_filters(chain, spec.form, trust_domain, settings),
-        ..FilterChain::default()
+    let chains = spec.chains.iter().map(|(name, chain)| {
+        message!(FilterChain {
+            name: name.clone(),
+            metadata: chain_metadata(chain, spec.form),
+            filters: chain_filters(chain, spec.form, trust_domain, settings),
+        })
     });
 
     // The built-in proxy reads the egress rules from the metadata.
     let is_built_in = spec.form == ListenerForm::BuiltInProxy;
-    let others = FilterChain {
+    let others = message!(FilterChain {
         filters: vec![filter::outside(&spec.others(), spec.form, settings)],
         metadata: is_built_in.then(|| with_gateway_hosts(metadata(&spec.outside), spec)),
-        ..FilterChain::default()
-    };
+    });
 
     let inspector = inspector(spec);
-    Listener {
+    message!(Listener {
         name: names::transparent_listener(&spec.bind),
         address: Some(bind_address(&spec.bind)),
         additional_addresses: with_ipv6(&spec.bind, spec.has_ipv6.then_some(Ipv6Addr::LOCALHOST)),
@@ -65,8 +66,7 @@ pub(super) fn listener(spec: &TransparentListener, trust_domain: &str, settings:
         filter_chain_matcher: Some(by_address(spec)),
         default_filter_chain: Some(others),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
-        ..Listener::default()
-    }
+    })
 }
 
 fn chain_filters(chain: &TransparentChain, form: ListenerForm, trust_domain: &str, settings: &Settings) -> Vec<Filter> {
@@ -96,8 +96,9 @@ fn chain_metadata(chain: &TransparentChain, form: ListenerForm) -> Option<Metada
 }
 
 pub(super) fn metadata(rules: &Rules) -> Metadata {
-    let fields = [(outside::METADATA.to_owned(), Value { kind: Some(Kind::StringValue(rules.to_string())) })].into();
-    Metadata { filter_metadata: [(outside::METADATA.to_owned(), Struct { fields })].into(), ..Metadata::default() }
+    let fields =
+        [(outside::METADATA.to_owned(), message!(Value { kind: Some(Kind::StringValue(rules.to_string())) }))].into();
+    message!(Metadata { filter_metadata: [(outside::METADATA.to_owned(), message!(Struct { fields }))].into() })
 }
 
 /// Adds the rules by which the built-in proxy recognizes hosts in connections without their server names.
@@ -109,21 +110,26 @@ fn with_gateway_hosts(mut metadata: Metadata, spec: &TransparentListener) -> Met
 
     let text = Rules { list, ..Rules::default() }.to_string();
     let own = metadata.filter_metadata.entry(outside::METADATA.to_owned()).or_default();
-    own.fields.insert(outside::GATEWAY_HOSTS.to_owned(), Value { kind: Some(Kind::StringValue(text)) });
+    own.fields.insert(outside::GATEWAY_HOSTS.to_owned(), message!(Value { kind: Some(Kind::StringValue(text)) }));
     metadata
 }
 
 /// Reads server names, but only on the ports that need them: the filter delays protocols in which the server speaks first.
 fn inspector(spec: &TransparentListener) -> Option<ListenerFilter> {
-    let predicate = |rule| ListenerFilterChainMatchPredicate { rule: Some(rule) };
+    let predicate = |rule| message!(ListenerFilterChainMatchPredicate { rule: Some(rule) });
     let ports =
         spec.hosts.iter().filter(|(_, hosts)| !hosts.by_server_name.is_empty()).map(|(port, _)| i32::from(*port));
-    let mut rules: Vec<_> =
-        ports.map(|port| predicate(Rule::DestinationPortRange(Int32Range { start: port, end: port + 1 }))).collect();
+    let mut rules: Vec<_> = ports
+        .map(|port| predicate(Rule::DestinationPortRange(message!(Int32Range { start: port, end: port + 1 }))))
+        .collect();
 
     // Envoy rejects a set of one rule.
-    let inspected = if rules.len() > 1 { predicate(Rule::OrMatch(MatchSet { rules })) } else { rules.pop()? };
-    Some(ListenerFilter { filter_disabled: Some(predicate(Rule::NotMatch(Box::new(inspected)))), ..tls_inspector() })
+    let inspected =
+        if rules.len() > 1 { predicate(Rule::OrMatch(message!(MatchSet { rules }))) } else { rules.pop()? };
+    Some(message!(ListenerFilter {
+        filter_disabled: Some(predicate(Rule::NotMatch(Box::new(inspected)))),
+        ..tls_inspector()
+    }))
 }
 
 /// Selects the filter chain by the called address. Unlike the `filter_chain_match` of the chains, this finds the chain
@@ -137,7 +143,7 @@ fn by_address(spec: &TransparentListener) -> Matcher {
     let addresses =
         spec.addresses.iter().map(|(ip, called)| (ip.to_string(), by_port(spec, called, || others(Some(*ip)))));
     let of_hosts = others(None).map(Box::new);
-    Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: of_hosts }
+    message!(Matcher { matcher_type: tree(&DestinationIpInput::default(), addresses.collect()), on_no_match: of_hosts })
 }
 
 /// Selects an egress chain by the called port, and then by the host or the network. With `address`, the choice is for
@@ -168,17 +174,17 @@ fn by_outside_port(spec: &TransparentListener, networks: &[NetworkChain], addres
 /// The first of these rules that has the called address. One without a network is the last one, and has all addresses.
 fn by_network(spec: &TransparentListener, rules: &[(Option<Network>, String)]) -> OnMatch {
     let matchers = Vec::from_iter(rules.iter().filter_map(|(network, chain)| {
-        Some(FieldMatcher {
+        Some(message!(FieldMatcher {
             predicate: Some(in_networks([network.as_ref()?], "outside")),
             on_match: Some(keeping_source(spec, chain)),
-        })
+        }))
     }));
     let others = rules.last().filter(|(network, _)| network.is_none()).map(|(_, chain)| select(chain));
     if matchers.is_empty() {
         return others.unwrap_or_default();
     }
-    let list = Some(MatcherType::MatcherList(MatcherList { matchers }));
-    let matcher = Matcher { matcher_type: list, on_no_match: others.map(Box::new) };
+    let list = Some(MatcherType::MatcherList(message!(MatcherList { matchers })));
+    let matcher = message!(Matcher { matcher_type: list, on_no_match: others.map(Box::new) });
     nested(matcher)
 }
 
@@ -217,13 +223,13 @@ fn choice<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>, others: O
     if map.is_empty() {
         return others.unwrap_or_default();
     }
-    let matcher = Matcher { matcher_type: tree(input, map), on_no_match: others.map(Box::new) };
+    let matcher = message!(Matcher { matcher_type: tree(input, map), on_no_match: others.map(Box::new) });
     nested(matcher)
 }
 
 fn tree<M: Message + Name>(input: &M, map: HashMap<String, OnMatch>) -> Option<MatcherType> {
-    Some(MatcherType::MatcherTree(MatcherTree {
+    Some(MatcherType::MatcherTree(message!(MatcherTree {
         input: Some(extension("called", input)),
-        tree_type: Some(TreeType::ExactMatchMap(MatchMap { map })),
-    }))
+        tree_type: Some(TreeType::ExactMatchMap(message!(MatchMap { map }))),
+    })))
 }

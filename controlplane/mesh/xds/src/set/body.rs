@@ -132,7 +132,7 @@ fn internal_listener(cluster: &Cluster) -> Option<&str> {
     let first = cluster.load_assignment.as_ref()?.endpoints.first()?.lb_endpoints.first()?;
     let HostIdentifier::Endpoint(endpoint) = first.host_identifier.as_ref()? else { return None };
     let Address::EnvoyInternalAddress(address) = endpoint.address.as_ref()?.address.as_ref()? else { return None };
-    let AddressNameSpecifier::ServerListenerName(name) = address.address_name_specifier.as_ref()?;
+    let AddressNameSpecifier::ServerListenerName(name) = address.address_name_specifier.as_ref()? else { return None };
     Some(name)
 }
 
@@ -181,17 +181,16 @@ fn authorization_cluster(service: Services) -> Option<String> {
     match service {
         Services::GrpcService(service) => grpc_cluster(service),
         Services::HttpService(service) => {
-            let HttpUpstreamType::Cluster(cluster) = service.server_uri?.http_upstream_type?;
+            let HttpUpstreamType::Cluster(cluster) = service.server_uri?.http_upstream_type? else { return None };
             Some(cluster)
         }
+        _ => None,
     }
 }
 
 fn grpc_cluster(service: GrpcService) -> Option<String> {
-    match service.target_specifier? {
-        TargetSpecifier::EnvoyGrpc(grpc) => Some(grpc.cluster_name),
-        TargetSpecifier::GoogleGrpc(_) => None,
-    }
+    let TargetSpecifier::EnvoyGrpc(grpc) = service.target_specifier? else { return None };
+    Some(grpc.cluster_name)
 }
 
 impl Body for RouteConfiguration {
@@ -205,13 +204,7 @@ impl Body for RouteConfiguration {
         let routes = self.virtual_hosts.iter().flat_map(|host| &host.routes);
         let actions = routes.filter_map(|route| match &route.action {
             Some(Action::Route(action)) => Some(action),
-            Some(
-                Action::Redirect(_)
-                | Action::DirectResponse(_)
-                | Action::FilterAction(_)
-                | Action::NonForwardingAction(_),
-            )
-            | None => None,
+            Some(_) | None => None,
         });
         actions
             .flat_map(|action| {
@@ -232,6 +225,7 @@ fn route_clusters(specifier: &route_action::ClusterSpecifier) -> Vec<Ref> {
             parts.map(|part| pointer(ResourceType::Cluster, &part.name)).collect()
         }
         To::ClusterHeader(_) | To::ClusterSpecifierPlugin(_) | To::InlineClusterSpecifierPlugin(_) => Vec::new(),
+        _ => Vec::new(),
     }
 }
 
@@ -241,7 +235,7 @@ fn filter_references(filter: &Filter) -> Vec<Ref> {
     let config = match &filter.config_type {
         Some(ConfigType::TypedConfig(config)) => config,
         Some(ConfigType::ConfigDiscovery(_)) => return vec![pointer(ResourceType::ExtensionConfig, &filter.name)],
-        None => return Vec::new(),
+        Some(_) | None => return Vec::new(),
     };
 
     let value = config.value.as_slice();
@@ -269,7 +263,7 @@ fn http_routes(http: &HttpConnectionManager) -> Vec<Ref> {
     match &http.route_specifier {
         Some(RouteSpecifier::Rds(rds)) => vec![pointer(ResourceType::RouteConfiguration, &rds.route_config_name)],
         Some(RouteSpecifier::RouteConfig(routes)) => routes.references(),
-        Some(RouteSpecifier::ScopedRoutes(_)) | None => Vec::new(),
+        Some(_) | None => Vec::new(),
     }
 }
 
@@ -281,7 +275,7 @@ fn tcp_clusters(tcp: &TcpProxy) -> Vec<Ref> {
             let parts = split.clusters.iter();
             parts.map(|part| pointer(ResourceType::Cluster, &part.name)).collect()
         }
-        None => Vec::new(),
+        Some(_) | None => Vec::new(),
     }
 }
 

@@ -17,6 +17,7 @@ use weft_proto::envoy::listener::{Filter, FilterChain, Listener, filter::ConfigT
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost, route::Action, route_action};
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf;
+use weft_proto::message;
 use weft_proto::{Any, any};
 use weft_xds::set::{Body, Resource, ResourceSet, ResourceType};
 
@@ -87,94 +88,81 @@ pub fn show_body(of: ResourceType, body: &[u8]) -> String {
 
 fn layer_of(name: &str, content: &str) -> Runtime {
     let fields = [(content.to_owned(), protobuf::Value::default())].into();
-    Runtime { name: name.to_owned(), layer: Some(protobuf::Struct { fields }) }
+    message!(Runtime { name: name.to_owned(), layer: Some(message!(protobuf::Struct { fields })) })
 }
 
 fn secret_of(name: &str, content: &str) -> Secret {
     let specifier = data_source::Specifier::InlineString(content.to_owned());
-    let generic = GenericSecret {
-        secret: Some(DataSource { specifier: Some(specifier), ..DataSource::default() }),
-        ..GenericSecret::default()
-    };
-    Secret { name: name.to_owned(), r#type: Some(secret::Type::GenericSecret(generic)) }
+    let generic = message!(GenericSecret { secret: Some(message!(DataSource { specifier: Some(specifier) })) });
+    message!(Secret { name: name.to_owned(), r#type: Some(secret::Type::GenericSecret(generic)) })
 }
 
 fn cluster_of(name: &str, content: &str, refs: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster { name: name.to_owned(), alt_stat_name: content.to_owned(), ..Cluster::default() };
+    let mut cluster = message!(Cluster { name: name.to_owned(), alt_stat_name: content.to_owned() });
     for (of, service) in refs {
         if *of == "cds" {
-            let typed_config = Some(any(&ClusterConfig { clusters: vec![(*service).to_owned()] }));
-            let aggregate = cluster::CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config };
+            let typed_config = Some(any(&message!(ClusterConfig { clusters: vec![(*service).to_owned()] })));
+            let aggregate =
+                message!(cluster::CustomClusterType { name: "envoy.clusters.aggregate".to_owned(), typed_config });
             cluster.cluster_discovery_type = Some(cluster::ClusterDiscoveryType::ClusterType(aggregate));
             continue;
         }
         assert_eq!(*of, "eds", "clusters can only refer to endpoints and clusters");
         let eds = cluster::DiscoveryType::Eds.into();
         cluster.cluster_discovery_type = Some(cluster::ClusterDiscoveryType::Type(eds));
-        cluster.eds_cluster_config = Some(cluster::EdsClusterConfig {
-            service_name: (*service).to_owned(),
-            ..cluster::EdsClusterConfig::default()
-        });
+        cluster.eds_cluster_config = Some(message!(cluster::EdsClusterConfig { service_name: (*service).to_owned() }));
     }
     cluster
 }
 
 fn endpoints_of(name: &str, content: &str) -> ClusterLoadAssignment {
-    let locality = Locality { zone: content.to_owned(), ..Locality::default() };
-    ClusterLoadAssignment {
+    let locality = message!(Locality { zone: content.to_owned() });
+    message!(ClusterLoadAssignment {
         cluster_name: name.to_owned(),
-        endpoints: vec![LocalityLbEndpoints { locality: Some(locality), ..LocalityLbEndpoints::default() }],
-        ..ClusterLoadAssignment::default()
-    }
+        endpoints: vec![message!(LocalityLbEndpoints { locality: Some(locality) })],
+    })
 }
 
 fn listener_of(name: &str, content: &str, refs: &[(&str, &str)]) -> Listener {
     let filters = refs.iter().map(|(of, name)| match *of {
-        "rds" => any(&HttpConnectionManager {
-            route_specifier: Some(RouteSpecifier::Rds(Rds { route_config_name: (*name).to_owned(), ..Rds::default() })),
-            ..HttpConnectionManager::default()
-        }),
-        "ecds" => any(&HttpConnectionManager {
-            http_filters: vec![HttpFilter {
+        "rds" => any(&message!(HttpConnectionManager {
+            route_specifier: Some(RouteSpecifier::Rds(message!(Rds { route_config_name: (*name).to_owned() }))),
+        })),
+        "ecds" => any(&message!(HttpConnectionManager {
+            http_filters: vec![message!(HttpFilter {
                 name: (*name).to_owned(),
                 config_type: Some(http_filter::ConfigType::ConfigDiscovery(ExtensionConfigSource::default())),
-                ..HttpFilter::default()
-            }],
-            ..HttpConnectionManager::default()
-        }),
-        "cds" => any(&TcpProxy {
+            })],
+        })),
+        "cds" => any(&message!(TcpProxy {
             cluster_specifier: Some(tcp_proxy::ClusterSpecifier::Cluster((*name).to_owned())),
-            ..TcpProxy::default()
-        }),
+        })),
         other => panic!("listeners cannot refer to {other}"),
     });
-    let filters =
-        filters.map(|config| Filter { config_type: Some(ConfigType::TypedConfig(config)), ..Filter::default() });
-    Listener {
+    let filters = filters.map(|config| message!(Filter { config_type: Some(ConfigType::TypedConfig(config)) }));
+    message!(Listener {
         name: name.to_owned(),
         stat_prefix: content.to_owned(),
-        filter_chains: vec![FilterChain { filters: filters.collect(), ..FilterChain::default() }],
-        ..Listener::default()
-    }
+        filter_chains: vec![message!(FilterChain { filters: filters.collect() })],
+    })
 }
 
 fn filter_settings_of(name: &str, content: &str) -> TypedExtensionConfig {
-    let typed_config = Some(Any { type_url: content.to_owned(), value: Vec::new() });
-    TypedExtensionConfig { name: name.to_owned(), typed_config }
+    let typed_config = Some(message!(Any { type_url: content.to_owned(), value: Vec::new() }));
+    message!(TypedExtensionConfig { name: name.to_owned(), typed_config })
 }
 
 fn routes_of(name: &str, content: &str, refs: &[(&str, &str)]) -> RouteConfiguration {
-    let routes = refs.iter().map(|(_, cluster)| Route {
-        action: Some(Action::Route(RouteAction {
-            cluster_specifier: Some(route_action::ClusterSpecifier::Cluster((*cluster).to_owned())),
-            ..RouteAction::default()
-        })),
-        ..Route::default()
+    let routes = refs.iter().map(|(_, cluster)| {
+        message!(Route {
+            action: Some(Action::Route(message!(RouteAction {
+                cluster_specifier: Some(route_action::ClusterSpecifier::Cluster((*cluster).to_owned())),
+            }))),
+        })
     });
-    RouteConfiguration {
+    message!(RouteConfiguration {
         name: name.to_owned(),
         internal_only_headers: vec![content.to_owned()],
-        virtual_hosts: vec![VirtualHost { routes: routes.collect(), ..VirtualHost::default() }],
-        ..RouteConfiguration::default()
-    }
+        virtual_hosts: vec![message!(VirtualHost { routes: routes.collect() })],
+    })
 }

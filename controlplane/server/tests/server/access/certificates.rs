@@ -27,7 +27,7 @@ async fn a_certificate_is_withheld_if_its_token_is_deleted_while_the_request_wai
         let config = json!({"Provider": "consul", "Config": {"CSRMaxPerSecond": rate}});
         as_root(&client, "PUT", "/v1/connect/ca/configuration", &config).await;
     };
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let csr = rcgen::CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
 
     // At this rate, the second request waits until the limit is lifted.

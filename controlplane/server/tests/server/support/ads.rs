@@ -13,6 +13,7 @@ use weft_proto::envoy::discovery::DeltaDiscoveryRequest;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::extension::tls::Secret;
 use weft_proto::envoy::listener::Listener;
+use weft_proto::message;
 use weft_testkit::{AdsClient, Xds, grpc_channel};
 
 /// xDS resources of one type by name.
@@ -40,18 +41,19 @@ impl Stream {
 
     /// Like [`Stream::open`], with the resource versions of an earlier stream.
     pub async fn reopen(address: SocketAddr, id: &str, held: &Versions) -> Self {
-        let node = Node { id: id.into(), cluster: id.into(), ..Node::default() };
+        let node = message!(Node { id: id.into(), cluster: id.into() });
         Self::of_node(address, node, held).await
     }
 
     /// Like [`Stream::reopen`], for a proxy that describes itself with this xDS node.
     pub async fn of_node(address: SocketAddr, node: Node, held: &Versions) -> Self {
         let names = |url: &str| held.get(url).map(|names| names.keys().cloned().collect()).unwrap_or_default();
-        let first = |url: String, resource_names_subscribe: Vec<String>| DeltaDiscoveryRequest {
-            initial_resource_versions: held.get(&url).cloned().unwrap_or_default().into_iter().collect(),
-            type_url: url,
-            resource_names_subscribe,
-            ..DeltaDiscoveryRequest::default()
+        let first = |url: String, resource_names_subscribe: Vec<String>| {
+            message!(DeltaDiscoveryRequest {
+                initial_resource_versions: held.get(&url).cloned().unwrap_or_default().into_iter().collect(),
+                type_url: url,
+                resource_names_subscribe,
+            })
         };
         let mut requests = vec![
             first(Cluster::type_url(), vec![]),

@@ -21,7 +21,9 @@ pub(crate) async fn start(protocol: Protocol) -> anyhow::Result<SocketAddr> {
 pub(super) async fn start_with_tls(protocol: Protocol, pem: String) -> anyhow::Result<SocketAddr> {
     let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())?;
-    let mut config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?;
+    let provider = Arc::new(tokio_rustls::rustls::crypto::aws_lc_rs::default_provider());
+    let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let mut config = builder.with_no_client_auth().with_single_cert(chain, key)?;
     config.alpn_protocols = vec![protocol.alpn()];
     listen(protocol, Some(Arc::new(config).into())).await
 }

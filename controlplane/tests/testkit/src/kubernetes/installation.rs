@@ -7,6 +7,7 @@ use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::listener::Listener;
 use weft_proto::google::protobuf;
+use weft_proto::message;
 
 use super::{Fault, apply, bash, faults, sh};
 use crate::{AdsClient, Agent, Api, Process, SECOND, Scratch, Xds, free_port, grpc_channel, until_ok};
@@ -136,9 +137,10 @@ impl Installation {
 
     /// Opens the xDS stream of a pod's proxy, which asks for clusters and listeners.
     pub async fn connect_proxy(&self, node: &str, pod: &str) -> AdsClient {
-        let name = protobuf::Value { kind: Some(protobuf::value::Kind::StringValue(format!("k8s-node-{node}"))) };
-        let metadata = Some(protobuf::Struct { fields: [("node_name".to_owned(), name)].into() });
-        let node = Node { id: format!("{}.{pod}_proxy", self.namespace), metadata, ..Node::default() };
+        let name =
+            message!(protobuf::Value { kind: Some(protobuf::value::Kind::StringValue(format!("k8s-node-{node}"))) });
+        let metadata = Some(message!(protobuf::Struct { fields: [("node_name".to_owned(), name)].into() }));
+        let node = message!(Node { id: format!("{}.{pod}_proxy", self.namespace), metadata });
         let first = [Cluster::type_url(), Listener::type_url()].map(|kind| AdsClient::subscription(&kind, &[]));
         let channel = grpc_channel(format!("127.0.0.1:{}", self.weft.grpc_port)).await;
         AdsClient::open(channel, Xds::Delta, Some(node), Some(MANAGEMENT), first.into()).await

@@ -48,7 +48,7 @@ impl Endpoint {
     ) -> Self {
         let listener = TcpListener::bind("127.43.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate = params.self_signed(&key).unwrap();
         let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

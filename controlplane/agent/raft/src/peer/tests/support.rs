@@ -33,12 +33,12 @@ pub(super) struct Authority {
 
 impl Authority {
     pub(super) fn new() -> Self {
-        let ca_key = KeyPair::generate().unwrap();
+        let ca_key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let root = params.self_signed(&ca_key).unwrap().der().clone();
         let issuer = Issuer::new(params, ca_key);
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let names = CertificateParams::new(vec!["server.dc1.consul".to_owned()]).unwrap();
         let leaf = names.signed_by(&key, &issuer).unwrap();
         let mut roots = RootCertStore::empty();

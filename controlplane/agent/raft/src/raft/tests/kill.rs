@@ -14,7 +14,7 @@ const DIR: &str = "WEFT_RAFT_TEST_KILLED_DIR";
 async fn killed_child() {
     let Some(dir) = std::env::var_os(DIR) else { return };
     let server = Server::start(kept(dir.as_ref())).await.unwrap();
-    for round in 0u64.. {
+    for round in 0..u64::MAX {
         if round == 20 {
             server.raft.trigger_snapshot().await.unwrap();
         }

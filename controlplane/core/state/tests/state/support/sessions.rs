@@ -133,7 +133,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
         .prop_map(|(number, node, check, deletes, delay)| {
             Command::SessionCreate(Box::new(Session {
                 node: node.into(),
-                node_checks: Some(check.into()).filter(|_| !check.is_empty()).into_iter().collect(),
+                node_checks: (!check.is_empty()).then(|| check.into()).into_iter().collect(),
                 behavior: if deletes { Behavior::Delete } else { Behavior::Release },
                 lock_delay: GoDuration::from_secs(delay),
                 ..session(number)

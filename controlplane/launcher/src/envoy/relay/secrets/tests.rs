@@ -7,6 +7,7 @@ use weft_ca::{CaKey, KeySpec};
 use weft_proto::envoy::core::DataSource;
 use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::extension::tls::{CertificateValidationContext, secret};
+use weft_proto::message;
 
 use super::*;
 
@@ -27,21 +28,20 @@ impl Relay {
         relay.write_new_root(FIRST);
         relay.write_new_root(SECOND);
 
-        let response = DeltaDiscoveryResponse {
+        let response = message!(DeltaDiscoveryResponse {
             type_url: type_url().to_owned(),
             resources: vec![relay.resource(FIRST), relay.resource(SECOND)],
-            ..DeltaDiscoveryResponse::default()
-        };
+        });
         relay.initial = relay.secrets.rewrite_response(response).resources;
         relay
     }
 
     fn resource(&self, name: &str) -> Resource {
         let path = self.folder.path().join(name).display().to_string();
-        let trusted_ca = Some(DataSource { specifier: Some(Specifier::Filename(path)), ..DataSource::default() });
-        let context = CertificateValidationContext { trusted_ca, ..CertificateValidationContext::default() };
-        let secret = Secret { name: name.to_owned(), r#type: Some(secret::Type::ValidationContext(context)) };
-        Resource { name: name.to_owned(), resource: Some(any(&secret)), ..Resource::default() }
+        let trusted_ca = Some(message!(DataSource { specifier: Some(Specifier::Filename(path)) }));
+        let context = message!(CertificateValidationContext { trusted_ca });
+        let secret = message!(Secret { name: name.to_owned(), r#type: Some(secret::Type::ValidationContext(context)) });
+        message!(Resource { name: name.to_owned(), resource: Some(any(&secret)) })
     }
 
     /// Replaces the file by a rename, so that it differs from the last one even within a tick of the clock.
@@ -69,12 +69,11 @@ impl Relay {
 
     /// Lets Envoy reject a renewal, and returns the rollback.
     fn reject(&mut self, renewal: &DeltaDiscoveryResponse) -> DeltaDiscoveryResponse {
-        self.secrets.rewrite_request(DeltaDiscoveryRequest {
+        self.secrets.rewrite_request(message!(DeltaDiscoveryRequest {
             type_url: type_url().to_owned(),
             response_nonce: renewal.nonce.clone(),
             error_detail: Some(Status::default()),
-            ..DeltaDiscoveryRequest::default()
-        });
+        }));
         self.secrets.rollback(&renewal.nonce).unwrap()
     }
 }

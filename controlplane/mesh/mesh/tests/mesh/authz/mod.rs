@@ -38,7 +38,7 @@ proptest! {
         let callers: Vec<_> = compiled.callers(case.terms.protocol).iter().map(|p| Regex::new(p).unwrap()).collect();
         for source in SOURCES {
             let id = service_id(source, "dc 7", DOMAIN);
-            for request in requests.iter().map(|request| Some(request).filter(|_| http)) {
+            for request in requests.iter().map(|request| http.then_some(request)) {
                 let expected = decide(&case.intentions, case.terms, &source.into(), request);
                 // Proxies authorize connections before requests. On TCP this is the only decision.
                 let connects = callers.iter().any(|pattern| pattern.is_match(&id));
@@ -108,7 +108,7 @@ fn a_single_permission_that_denies_allows_no_other_request() {
             let compiled = compile(&intentions, terms, DOMAIN);
             let decide = |path: &str| {
                 let request = Request { method: "GET".into(), path: path.into(), ..Request::default() };
-                let request = Some(&request).filter(|_| protocol.is_http());
+                let request = protocol.is_http().then_some(&request);
                 evaluate(&compiled, &service_id("web", "dc1", DOMAIN), request)
             };
             assert_eq!(decide("/admin"), Action::Deny);

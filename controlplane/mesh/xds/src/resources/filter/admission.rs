@@ -12,6 +12,7 @@ use weft_proto::envoy::filter::http::ext_proc::{
 use weft_proto::envoy::matcher::ListStringMatcher;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::route::Route;
+use weft_proto::message;
 use weft_resilience::wire::{
     ADVISOR_CLUSTER, CALLER_ATTRIBUTE, CLUSTER_HEADER, DETAILS_ATTRIBUTE, SIZE_ATTRIBUTE, admission_key,
 };
@@ -33,29 +34,28 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
 
     // The advisor needs no header, and the list cannot be empty.
     let allowed_headers =
-        Some(ListStringMatcher { patterns: vec![pattern(MatchPattern::Exact(":status".to_owned()))] });
-    Some(FilterSettings::Fixed(any(&ExternalProcessor {
+        Some(message!(ListStringMatcher { patterns: vec![pattern(MatchPattern::Exact(":status".to_owned()))] }));
+    Some(FilterSettings::Fixed(any(&message!(ExternalProcessor {
         grpc_service: Some(grpc_service(ADVISOR_CLUSTER.to_owned())),
         failure_mode_allow: true,
         message_timeout: Some(millis(HOLD_MS)),
         request_attributes: vec![CALLER_ATTRIBUTE.to_owned()],
         response_attributes: vec![DETAILS_ATTRIBUTE.to_owned(), SIZE_ATTRIBUTE.to_owned()],
-        forward_rules: Some(HeaderForwardingRules { allowed_headers, ..HeaderForwardingRules::default() }),
+        forward_rules: Some(message!(HeaderForwardingRules { allowed_headers })),
         route_cache_action: RouteCacheAction::Retain.into(),
         // The advisor is no part of the user's traces.
         emit_client_span: (spec.form != ListenerForm::AdvisedWithSpans).then(|| boolean(false)),
         stat_prefix: "admission".to_owned(),
-        ..ExternalProcessor::default()
-    })))
+    }))))
 }
 
 /// A copy of the route to the application's `cluster` with the filter, which matches while the advisor wants it to.
 pub(in crate::resources) fn route(mut route: Route, cluster: String) -> Route {
     route.r#match.get_or_insert_default().runtime_fraction = Some(runtime_percent(admission_key(&cluster), 0));
 
-    let metadata = HeaderValue { key: CLUSTER_HEADER.to_owned(), value: cluster, ..HeaderValue::default() };
-    let overrides = ExtProcOverrides { grpc_initial_metadata: vec![metadata], ..ExtProcOverrides::default() };
-    let config = ExtProcPerRoute { r#override: Some(Override::Overrides(overrides)) };
+    let metadata = message!(HeaderValue { key: CLUSTER_HEADER.to_owned(), value: cluster });
+    let overrides = message!(ExtProcOverrides { grpc_initial_metadata: vec![metadata] });
+    let config = message!(ExtProcPerRoute { r#override: Some(Override::Overrides(overrides)) });
     route.typed_per_filter_config.insert(NAME.to_owned(), any(&config));
     route
 }

@@ -8,6 +8,7 @@ use weft_proto::envoy::filter::network::http_connection_manager::HttpFilter;
 use weft_proto::envoy::filter::network::http_connection_manager::http_filter::ConfigType;
 use weft_proto::envoy::route::{FilterConfig, Route};
 use weft_proto::google::protobuf::UInt64Value;
+use weft_proto::message;
 use weft_proto::{Any, BODY_LIMIT, Name as _, any};
 
 use super::{Listener, websocket};
@@ -20,28 +21,27 @@ pub(super) fn filters(listener: &Listener<'_>) -> Vec<HttpFilter> {
     let Listener::Edge(spec) = listener else { return Vec::new() };
     let filter = |bytes: &u64| {
         let type_urls = vec![ExtensionWithMatcher::type_url()];
-        let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..Default::default() };
+        let source = message!(ExtensionConfigSource { config_source: Some(ads()), type_urls });
         let config_type = Some(ConfigType::ConfigDiscovery(source));
-        HttpFilter { name: name(*bytes), config_type, disabled: true, ..HttpFilter::default() }
+        message!(HttpFilter { name: name(*bytes), config_type, disabled: true })
     };
     spec.body_limits.iter().map(filter).collect()
 }
 
 pub(in crate::resources) fn resource(bytes: u64) -> Resource {
-    let config = ExtensionWithMatcher {
+    let config = message!(ExtensionWithMatcher {
         // Envoy would count the messages of a WebSocket as a body.
         xds_matcher: Some(websocket::skip(websocket::is_upgrade())),
-        extension_config: Some(TypedExtensionConfig { name: name(bytes), typed_config: Some(limit(bytes)) }),
-        ..ExtensionWithMatcher::default()
-    };
-    Resource::of(&TypedExtensionConfig { name: name(bytes), typed_config: Some(any(&config)) })
+        extension_config: Some(message!(TypedExtensionConfig { name: name(bytes), typed_config: Some(limit(bytes)) })),
+    });
+    Resource::of(&message!(TypedExtensionConfig { name: name(bytes), typed_config: Some(any(&config)) }))
 }
 
 pub(in crate::resources) fn enable(route: &mut Route, bytes: u64, is_for_built_in_proxy: bool) {
     if is_for_built_in_proxy {
         route.typed_per_filter_config.insert(BODY_LIMIT.to_owned(), limit(bytes));
     } else {
-        let enabled = FilterConfig { config: Some(Any::default()), ..FilterConfig::default() };
+        let enabled = message!(FilterConfig { config: Some(Any::default()) });
         route.typed_per_filter_config.insert(name(bytes), any(&enabled));
     }
 }
@@ -51,5 +51,5 @@ fn name(bytes: u64) -> String {
 }
 
 fn limit(bytes: u64) -> Any {
-    any(&BodySizeLimit { max_request_bytes: Some(UInt64Value { value: bytes }) })
+    any(&message!(BodySizeLimit { max_request_bytes: Some(message!(UInt64Value { value: bytes })) }))
 }

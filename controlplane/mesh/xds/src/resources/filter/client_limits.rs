@@ -15,6 +15,7 @@ use weft_proto::envoy::route::rate_limit::Action;
 use weft_proto::envoy::route::rate_limit::action::{ActionSpecifier, GenericKey, MaskedRemoteAddress};
 use weft_proto::envoy::route::{FilterConfig, RateLimit, Route, route};
 use weft_proto::google::protobuf::{Duration, StringValue};
+use weft_proto::message;
 use weft_proto::{Any, CLIENT_LIMITS, Name as _, any};
 
 use super::{local_ratelimit, ratelimit};
@@ -26,55 +27,63 @@ const STAGE: u32 = 1;
 
 pub(super) fn filter(spec: &EdgeHttp) -> Option<HttpFilter> {
     let type_urls = vec![LocalRateLimit::type_url()];
-    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..Default::default() };
-    spec.policy_filters.has_client_limits.then(|| HttpFilter {
-        name: CLIENT_LIMITS.to_owned(),
-        config_type: Some(ConfigType::ConfigDiscovery(source)),
-        disabled: spec.form != ListenerForm::BuiltInProxy,
-        ..HttpFilter::default()
+    let source = message!(ExtensionConfigSource { config_source: Some(ads()), type_urls });
+    spec.policy_filters.has_client_limits.then(|| {
+        message!(HttpFilter {
+            name: CLIENT_LIMITS.to_owned(),
+            config_type: Some(ConfigType::ConfigDiscovery(source)),
+            disabled: spec.form != ListenerForm::BuiltInProxy,
+        })
     })
 }
 
+#[expect(deprecated, reason = "all supported Envoys and older built-in proxies read rate limits from these fields")]
 pub(in crate::resources) fn resource(limits: &BTreeSet<ClientLimit>) -> Resource {
-    let descriptor = |limit: &ClientLimit| LocalRateLimitDescriptor {
-        entries: vec![
-            Entry { key: "generic_key".to_owned(), value: limit.key.clone() },
-            // An empty value stands for one bucket for each value.
-            Entry { key: "masked_remote_address".to_owned(), value: String::new() },
-        ],
-        token_bucket: Some(TokenBucket {
-            max_tokens: limit.burst,
-            tokens_per_fill: Some(uint(limit.requests)),
-            fill_interval: Some(Duration { seconds: limit.period_seconds.into(), nanos: 0 }),
-        }),
-        ..LocalRateLimitDescriptor::default()
+    let descriptor = |limit: &ClientLimit| {
+        message!(LocalRateLimitDescriptor {
+            entries: vec![
+                message!(Entry { key: "generic_key".to_owned(), value: limit.key.clone() }),
+                // An empty value stands for one bucket for each value.
+                message!(Entry { key: "masked_remote_address".to_owned(), value: String::new() }),
+            ],
+            token_bucket: Some(message!(TokenBucket {
+                max_tokens: limit.burst,
+                tokens_per_fill: Some(uint(limit.requests)),
+                fill_interval: Some(message!(Duration { seconds: limit.period_seconds.into(), nanos: 0 })),
+            })),
+        })
     };
 
-    let filter =
-        LocalRateLimit { stage: STAGE, ..local_ratelimit::with_buckets(limits.iter().map(descriptor).collect()) };
-    Resource::of(&TypedExtensionConfig { name: CLIENT_LIMITS.to_owned(), typed_config: Some(any(&filter)) })
+    let filter = message!(LocalRateLimit {
+        stage: STAGE,
+        ..local_ratelimit::with_buckets(limits.iter().map(descriptor).collect())
+    });
+    Resource::of(&message!(TypedExtensionConfig { name: CLIENT_LIMITS.to_owned(), typed_config: Some(any(&filter)) }))
 }
 
 /// Only the requests that a route forwards count.
+#[expect(deprecated, reason = "all supported Envoys and older built-in proxies read rate limits from these fields")]
 pub(in crate::resources) fn enable(route: &mut Route, limit: &ClientLimit, host: &VirtualHost) {
     let Some(route::Action::Route(forward)) = &mut route.action else { return };
     if host.is_for_built_in_proxy {
-        route.typed_per_filter_config.insert(CLIENT_LIMITS.to_owned(), any(&StringValue { value: limit.key.clone() }));
+        route
+            .typed_per_filter_config
+            .insert(CLIENT_LIMITS.to_owned(), any(&message!(StringValue { value: limit.key.clone() })));
         return;
     }
 
     // A client usually has a whole IPv6 network, and could otherwise change its address for each request.
-    let address = MaskedRemoteAddress { v4_prefix_mask_len: Some(uint(32)), v6_prefix_mask_len: Some(uint(64)) };
-    let key = GenericKey { descriptor_value: limit.key.clone(), ..GenericKey::default() };
+    let address =
+        message!(MaskedRemoteAddress { v4_prefix_mask_len: Some(uint(32)), v6_prefix_mask_len: Some(uint(64)) });
+    let key = message!(GenericKey { descriptor_value: limit.key.clone() });
     let actions = [ActionSpecifier::GenericKey(key), ActionSpecifier::MaskedRemoteAddress(address)];
-    forward.rate_limits.push(RateLimit {
+    forward.rate_limits.push(message!(RateLimit {
         stage: Some(uint(STAGE)),
-        actions: actions.map(|action| Action { action_specifier: Some(action) }).into(),
-        ..RateLimit::default()
-    });
+        actions: actions.map(|action| message!(Action { action_specifier: Some(action) })).into(),
+    }));
     // The actions of a route replace those of its virtual host.
     forward.rate_limits.extend(host.has_shared_limit.then(ratelimit::of_route));
 
-    let enabled = FilterConfig { config: Some(Any::default()), ..FilterConfig::default() };
+    let enabled = message!(FilterConfig { config: Some(Any::default()) });
     route.typed_per_filter_config.insert(CLIENT_LIMITS.to_owned(), any(&enabled));
 }

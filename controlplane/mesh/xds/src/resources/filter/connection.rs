@@ -7,6 +7,7 @@ use weft_proto::envoy::filter::network::local_ratelimit::LocalRateLimit;
 use weft_proto::envoy::kind::TokenBucket;
 use weft_proto::envoy::listener::Filter;
 use weft_proto::google::protobuf::UInt64Value;
+use weft_proto::message;
 
 use super::{ext_authz, extension, network};
 use crate::resources::common::{millis, uint};
@@ -22,15 +23,15 @@ fn filter(spec: &ConnectionFilter) -> Filter {
     let stat_prefix = STAT_PREFIX.to_owned();
     match spec {
         ConnectionFilter::Limit(most) => {
-            let max_connections = Some(UInt64Value { value: (*most).into() });
-            let limit = ConnectionLimit { stat_prefix, max_connections, ..ConnectionLimit::default() };
+            let max_connections = Some(message!(UInt64Value { value: (*most).into() }));
+            let limit = message!(ConnectionLimit { stat_prefix, max_connections });
             network("envoy.filters.network.connection_limit", any(&limit))
         }
         ConnectionFilter::Rate { per_second, burst } => {
             let tokens_per_fill = Some(uint(*per_second));
             let fill_interval = Some(millis(1000));
-            let token_bucket = Some(TokenBucket { max_tokens: *burst, tokens_per_fill, fill_interval });
-            let limit = LocalRateLimit { stat_prefix, token_bucket, ..LocalRateLimit::default() };
+            let token_bucket = Some(message!(TokenBucket { max_tokens: *burst, tokens_per_fill, fill_interval }));
+            let limit = message!(LocalRateLimit { stat_prefix, token_bucket });
             network("envoy.filters.network.local_ratelimit", any(&limit))
         }
         ConnectionFilter::Wasm(module) => extension::of_connections(module),

@@ -8,6 +8,7 @@ use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::filter::http::lua::lua_per_route::Override;
 use weft_proto::envoy::filter::http::lua::{Lua, LuaPerRoute};
 use weft_proto::envoy::route::VirtualHost;
+use weft_proto::message;
 
 use super::{FilterSettings, Listener};
 
@@ -15,14 +16,14 @@ pub(super) const NAME: &str = "weft.drain";
 
 pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
     let Listener::Inbound(spec) = listener else { return None };
-    has_filter(spec).then(|| FilterSettings::Fixed(any(&Lua { stat_prefix: "drain".to_owned(), ..Lua::default() })))
+    has_filter(spec).then(|| FilterSettings::Fixed(any(&message!(Lua { stat_prefix: "drain".to_owned() }))))
 }
 
 pub(in crate::resources) fn add_to_host(host: &mut VirtualHost, spec: &Inbound) {
     if spec.is_draining && has_filter(spec) {
         let specifier = Some(Specifier::InlineString(include_str!("drain.lua").to_owned()));
-        let code = Override::SourceCode(DataSource { specifier, ..DataSource::default() });
-        let config = LuaPerRoute { r#override: Some(code), ..LuaPerRoute::default() };
+        let code = Override::SourceCode(message!(DataSource { specifier }));
+        let config = message!(LuaPerRoute { r#override: Some(code) });
         host.typed_per_filter_config.insert(NAME.to_owned(), any(&config));
     }
 }

@@ -7,6 +7,7 @@ use weft_proto::envoy::filter::http::fault::fault_abort::ErrorType;
 use weft_proto::envoy::filter::http::fault::{FaultAbort, HttpFault};
 use weft_proto::envoy::filter::http::fault_common::FaultDelay;
 use weft_proto::envoy::filter::http::fault_common::fault_delay::FaultDelaySecifier;
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener};
@@ -21,14 +22,14 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
 
 /// The settings of a route.
 pub(in crate::resources) fn of_route(fault: &Fault) -> Any {
-    let delay = |(duration_ms, share)| FaultDelay {
-        percentage: Some(millionths(share)),
-        fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(millis(duration_ms))),
+    let delay = |(duration_ms, share)| {
+        message!(FaultDelay {
+            percentage: Some(millionths(share)),
+            fault_delay_secifier: Some(FaultDelaySecifier::FixedDelay(millis(duration_ms))),
+        })
     };
-    let abort = |(status, share)| FaultAbort {
-        percentage: Some(millionths(share)),
-        error_type: Some(ErrorType::HttpStatus(status)),
-        ..FaultAbort::default()
+    let abort = |(status, share)| {
+        message!(FaultAbort { percentage: Some(millionths(share)), error_type: Some(ErrorType::HttpStatus(status)) })
     };
-    any(&HttpFault { delay: fault.delay.map(delay), abort: fault.abort.map(abort), ..HttpFault::default() })
+    any(&message!(HttpFault { delay: fault.delay.map(delay), abort: fault.abort.map(abort) }))
 }

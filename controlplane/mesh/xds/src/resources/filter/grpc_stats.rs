@@ -4,6 +4,7 @@ use weft_model::config_entry::Protocol;
 use weft_proto::any;
 use weft_proto::envoy::filter::http::grpc_stats::FilterConfig;
 use weft_proto::envoy::filter::http::grpc_stats::filter_config::PerMethodStatSpecifier;
+use weft_proto::message;
 
 use super::{FilterSettings, Listener};
 use crate::resources::common::boolean;
@@ -26,9 +27,8 @@ fn config(listener: &Listener<'_>, counts_methods: bool) -> Option<FilterSetting
     } else {
         listener.protocol() == Protocol::Grpc
     };
-    let config = FilterConfig {
+    let config = message!(FilterConfig {
         per_method_stat_specifier: Some(PerMethodStatSpecifier::StatsForAllMethods(boolean(counts_methods))),
-        ..FilterConfig::default()
-    };
+    });
     has_filter.then(|| FilterSettings::Fixed(any(&config)))
 }

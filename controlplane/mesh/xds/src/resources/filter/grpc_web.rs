@@ -6,6 +6,7 @@ use weft_proto::envoy::core::data_source::Specifier;
 use weft_proto::envoy::filter::http::grpc_web::GrpcWeb;
 use weft_proto::envoy::filter::http::lua::Lua;
 use weft_proto::envoy::route::{FilterConfig, Route};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener};
@@ -38,12 +39,11 @@ fn set_path(expression: &str) -> FilterSettings {
         "function envoy_on_request(handle) local path = handle:headers():get(':path') \
          handle:headers():replace(':path', {expression}) end"
     );
-    let code = DataSource { specifier: Some(Specifier::InlineString(script)), ..DataSource::default() };
-    FilterSettings::Fixed(any(&Lua {
+    let code = message!(DataSource { specifier: Some(Specifier::InlineString(script)) });
+    FilterSettings::Fixed(any(&message!(Lua {
         default_source_code: Some(code),
         clear_route_cache: Some(boolean(false)),
-        ..Lua::default()
-    }))
+    })))
 }
 
 /// The built-in proxy gets metadata instead of a filter, so that its older versions keep serving all other requests.
@@ -51,7 +51,7 @@ pub(in crate::resources) fn enable(route: &mut Route, is_for_built_in_proxy: boo
     if is_for_built_in_proxy {
         route.metadata = Some(marked(NAME));
     } else {
-        let enabled = FilterConfig { config: Some(Any::default()), ..FilterConfig::default() };
+        let enabled = message!(FilterConfig { config: Some(Any::default()) });
         route.typed_per_filter_config.extend(FILTERS.map(|name| (name.to_owned(), any(&enabled))));
     }
 }

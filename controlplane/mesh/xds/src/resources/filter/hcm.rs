@@ -18,6 +18,7 @@ use weft_proto::envoy::filter::network::http_connection_manager::{
 use weft_proto::envoy::matcher::StringMatcher;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::mutation_rules::{HeaderMutation, header_mutation};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::{Listener, http_filters, inbound_stat_prefix, rule};
@@ -68,14 +69,13 @@ const KEPT_BY_ENVOY: [&str; 6] = [
 /// The HTTP connection manager of a public listener. It normalizes requests, authorizes them, and forwards them.
 pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization, settings: &Settings) -> Any {
     let rules = &settings.http;
-    any(&HttpConnectionManager {
+    any(&message!(HttpConnectionManager {
         stat_prefix: inbound_stat_prefix(spec),
         max_request_headers_kb: spec.limits.request_headers_kb.map(uint),
-        common_http_protocol_options: Some(HttpProtocolOptions {
+        common_http_protocol_options: Some(message!(HttpProtocolOptions {
             headers_with_underscores_action: underscores(rules, authorization.refuse_underscores).into(),
             max_connection_duration: spec.max_age_ms.map(millis),
-            ..HttpProtocolOptions::default()
-        }),
+        })),
         // Otherwise a request that comes while an old connection is closed would be lost.
         http1_safe_max_connection_duration: spec.max_age_ms.is_some(),
         normalize_path: Some(boolean(rules.normalize_path)),
@@ -84,7 +84,7 @@ pub(super) fn inbound(name: &str, spec: &Inbound, authorization: &Authorization,
         early_header_mutation_extensions: vec![drop_inbound_headers(spec)],
         local_reply_config: spec.form.reports().then(|| local_replies(spec)),
         ..client_certificate(rules, common(Listener::Inbound(spec), name, settings))
-    })
+    }))
 }
 
 /// The headers with which a public listener explains its own replies.
@@ -98,21 +98,21 @@ fn local_replies(spec: &Inbound) -> LocalReplyConfig {
 
 /// The HTTP connection manager of an upstream's listener.
 pub(super) fn outbound(spec: &Outbound, settings: &Settings) -> Any {
-    any(&HttpConnectionManager {
+    any(&message!(HttpConnectionManager {
         stat_prefix: spec.stat_prefix.clone(),
         max_request_headers_kb: spec.raised.request_headers_kb.map(uint),
         ..common(Listener::Outbound(spec), &spec.name, settings)
-    })
+    }))
 }
 
 /// The HTTP connection manager of the listener for an exposed path. Callers are strangers, so the headers with which they
 /// could control the proxy are removed.
 pub(super) fn exposed(name: &str, spec: &ExposedPort, settings: &Settings) -> Any {
-    any(&HttpConnectionManager {
+    any(&message!(HttpConnectionManager {
         stat_prefix: "exposed_path".to_owned(),
         early_header_mutation_extensions: vec![drop_headers()],
         ..common(Listener::Exposed(spec), name, settings)
-    })
+    }))
 }
 
 /// The HTTP connection manager of an ingress or API gateway. Its clients are outside the mesh: it normalizes their paths
@@ -125,12 +125,11 @@ pub(super) fn edge(spec: &EdgeHttp, first: Option<HttpFilter>, settings: &Settin
     // A client could set a header of the authorization service by a name with underscores.
     let has_authorizer = spec.policy_filters.has_grpc_authorizers
         || spec.extensions.iter().any(|filter| filter.kind == ExtensionKind::Authorizer);
-    any(&HttpConnectionManager {
+    any(&message!(HttpConnectionManager {
         stat_prefix: format!("ingress_upstream_{}", spec.routes),
-        common_http_protocol_options: has_authorizer.then(|| HttpProtocolOptions {
+        common_http_protocol_options: has_authorizer.then(|| message!(HttpProtocolOptions {
             headers_with_underscores_action: underscores(rules, true).into(),
-            ..HttpProtocolOptions::default()
-        }),
+        })),
         // Appends the client's address to `x-forwarded-for`, and sets `x-forwarded-proto`.
         use_remote_address: Some(boolean(true)),
         xff_num_trusted_hops: spec.trusted_hops,
@@ -141,22 +140,22 @@ pub(super) fn edge(spec: &EdgeHttp, first: Option<HttpFilter>, settings: &Settin
         path_with_escaped_slashes_action: escaped_slashes(rules.escaped_slashes).into(),
         early_header_mutation_extensions: vec![drop_headers()],
         ..manager
-    })
+    }))
 }
 
 /// The settings that all HTTP connection managers share. `routes` is the name of the route table.
 fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConnectionManager {
-    let websocket = UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() };
+    let websocket = message!(UpgradeConfig { upgrade_type: "websocket".to_owned() });
     let mut access_log = access_log::of_filter(settings.access_log.as_ref());
     access_log.extend(access_logs_to_agent(&listener));
     access_log.extend(access_log_to_advisor(&listener));
     access_log.extend(access_logs_of_user(&listener));
 
-    HttpConnectionManager {
-        route_specifier: Some(RouteSpecifier::Rds(Rds {
+    message!(HttpConnectionManager {
+        route_specifier: Some(RouteSpecifier::Rds(message!(Rds {
             config_source: Some(ads()),
             route_config_name: routes.to_owned(),
-        })),
+        }))),
         // Accept HTTP/1.1 and HTTP/2 from clients; the cluster uses the protocol of the service.
         codec_type: CodecType::Auto.into(),
         http_filters: http_filters(&listener, settings),
@@ -167,8 +166,7 @@ fn common(listener: Listener<'_>, routes: &str, settings: &Settings) -> HttpConn
         http2_protocol_options: http2_protocol_options(listener.protocol()),
         access_log,
         tracing: tracing(&listener),
-        ..HttpConnectionManager::default()
-    }
+    })
 }
 
 /// nginx calls with HTTP/1.0 unless it is told otherwise, and Apache's HttpClient offers `Upgrade: TLS/1.2`.
@@ -182,13 +180,14 @@ fn http1_options(listener: &Listener<'_>) -> Option<Http1ProtocolOptions> {
 }
 
 pub(super) fn tolerant(options: Http1ProtocolOptions) -> Http1ProtocolOptions {
-    let offer = StringMatcher { match_pattern: Some(MatchPattern::Prefix("TLS/".to_owned())), ignore_case: true };
-    Http1ProtocolOptions {
+    let offer =
+        message!(StringMatcher { match_pattern: Some(MatchPattern::Prefix("TLS/".to_owned())), ignore_case: true });
+    message!(Http1ProtocolOptions {
         accept_http_10: true,
         default_host_for_http_10: "localhost".to_owned(),
         ignore_http_11_upgrade: vec![offer],
         ..options
-    }
+    })
 }
 
 fn access_logs_to_agent(listener: &Listener<'_>) -> Vec<AccessLog> {
@@ -224,7 +223,7 @@ fn access_log_to_advisor(listener: &Listener<'_>) -> Option<AccessLog> {
 /// HTTP/2 requests a WebSocket by an extended CONNECT (RFC 8441). Listeners of the protocol `http` stay as in version
 /// 0.1.0, because an Envoy that it started closes the connections of a changed listener without a warning.
 fn http2_protocol_options(protocol: Protocol) -> Option<Http2ProtocolOptions> {
-    let options = Http2ProtocolOptions { allow_connect: true, ..Http2ProtocolOptions::default() };
+    let options = message!(Http2ProtocolOptions { allow_connect: true });
     (protocol != Protocol::Http).then_some(options)
 }
 
@@ -257,20 +256,19 @@ fn tracing(listener: &Listener<'_>) -> Option<Tracing> {
 fn client_certificate(rules: &HttpRules, manager: HttpConnectionManager) -> HttpConnectionManager {
     if rules.drop_client_cert_header {
         let drop = ForwardClientCertDetails::Sanitize.into();
-        return HttpConnectionManager { forward_client_cert_details: drop, ..manager };
+        return message!(HttpConnectionManager { forward_client_cert_details: drop, ..manager });
     }
-    HttpConnectionManager {
+    message!(HttpConnectionManager {
         forward_client_cert_details: ForwardClientCertDetails::SanitizeSet.into(),
-        set_current_client_cert_details: Some(SetCurrentClientCertDetails {
+        set_current_client_cert_details: Some(message!(SetCurrentClientCertDetails {
             subject: Some(boolean(true)),
             dns: true,
             uri: true,
             cert: rules.forward_certificate,
             chain: rules.forward_certificate,
-            ..SetCurrentClientCertDetails::default()
-        }),
+        })),
         ..manager
-    }
+    })
 }
 
 /// Many applications read `x_user` as `x-user`. If permissions match headers, requests with an underscore in a header
@@ -309,10 +307,11 @@ pub(super) fn drop_headers() -> TypedExtensionConfig {
 }
 
 fn removing(names: &[&str]) -> TypedExtensionConfig {
-    let remove = |name: &&str| HeaderMutation { action: Some(header_mutation::Action::Remove((*name).to_owned())) };
+    let remove =
+        |name: &&str| message!(HeaderMutation { action: Some(header_mutation::Action::Remove((*name).to_owned())) });
     let mutations = names.iter().map(remove).collect();
-    TypedExtensionConfig {
+    message!(TypedExtensionConfig {
         name: "envoy.http.early_header_mutation.header_mutation".to_owned(),
-        typed_config: Some(any(&early_header_mutation::HeaderMutation { mutations })),
-    }
+        typed_config: Some(any(&message!(early_header_mutation::HeaderMutation { mutations }))),
+    })
 }

@@ -15,6 +15,7 @@ use weft_proto::envoy::filter::http::jwt_authn::{
 use weft_proto::envoy::route::RouteMatch;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::google::protobuf::Empty;
+use weft_proto::message;
 use weft_proto::{Any, Name, any};
 
 use super::{FilterSettings, Listener};
@@ -53,7 +54,7 @@ struct Verification {
 impl Verification {
     /// Adds named providers, and requires a token of one of them, or else `otherwise`.
     fn require(&mut self, choices: Vec<(String, JwtProvider)>, otherwise: fn(Empty) -> RequiresType) {
-        self.requirements.push(one_of(choices.iter().map(|(name, _)| name.clone()), otherwise(Empty {})));
+        self.requirements.push(one_of(choices.iter().map(|(name, _)| name.clone()), otherwise(Empty::default())));
         self.providers.extend(choices);
     }
 
@@ -61,18 +62,19 @@ impl Verification {
     fn into_filter(self) -> JwtAuthentication {
         let Self { providers, mut requirements } = self;
         let requirement = if requirements.len() > 1 {
-            let requires_all = RequiresType::RequiresAll(JwtRequirementAndList { requirements });
-            Some(JwtRequirement { requires_type: Some(requires_all) })
+            let requires_all = RequiresType::RequiresAll(message!(JwtRequirementAndList { requirements }));
+            Some(message!(JwtRequirement { requires_type: Some(requires_all) }))
         } else {
             requirements.pop()
         };
 
-        let any_path =
-            RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), ..RouteMatch::default() };
-        let rule =
-            RequirementRule { r#match: Some(any_path), requirement_type: requirement.map(RequirementType::Requires) };
+        let any_path = message!(RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())) });
+        let rule = message!(RequirementRule {
+            r#match: Some(any_path),
+            requirement_type: requirement.map(RequirementType::Requires),
+        });
         let rules = if providers.is_empty() { Vec::new() } else { vec![rule] };
-        JwtAuthentication { providers, rules, ..JwtAuthentication::default() }
+        message!(JwtAuthentication { providers, rules })
     }
 }
 
@@ -92,7 +94,7 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     for (position, (setters, headers)) in headers_by_setters.iter().enumerate() {
         let setter = |unit: &Unit| {
             let provider = with_headers(&unit.provider, |name| headers.contains(name));
-            let provider = JwtProvider { forward: true, payload_in_metadata: String::new(), ..provider };
+            let provider = message!(JwtProvider { forward: true, payload_in_metadata: String::new(), ..provider });
             (format!("{}*headers{position}", unit.name), provider)
         };
         verification
@@ -113,20 +115,22 @@ pub(in crate::resources) fn settings(tokens: &Tokens) -> Resource {
     for position in 0..shared.len() {
         let sharing = || units.iter().filter(move |unit| unit.shared == Some(position));
         for unit in sharing() {
-            let claims =
-                (format!("{}*claims", unit.name), JwtProvider { forward: true, ..without_shared_headers(unit) });
+            let claims = (
+                format!("{}*claims", unit.name),
+                message!(JwtProvider { forward: true, ..without_shared_headers(unit) }),
+            );
             verification.require(vec![claims], RequiresType::AllowMissingOrFailed);
         }
         let check = |unit: &Unit| {
             let provider =
-                JwtProvider { payload_in_metadata: String::new(), ..with_headers(&unit.provider, |_| false) };
+                message!(JwtProvider { payload_in_metadata: String::new(), ..with_headers(&unit.provider, |_| false) });
             (unit.name.clone(), provider)
         };
         verification.require(sharing().map(check).collect(), RequiresType::AllowMissing);
     }
 
     let filter = verification.into_filter();
-    Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
+    Resource::of(&message!(TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) }))
 }
 
 /// The units of all providers, in the order in which their tokens are verified. No provider has `*` in its name.
@@ -203,9 +207,9 @@ fn locations(spec: &TokenProvider) -> Vec<TokenLocation> {
 
 /// Requires a token of one of these providers, or else `otherwise`.
 fn one_of(providers: impl IntoIterator<Item = String>, otherwise: RequiresType) -> JwtRequirement {
-    let of = |requirement| JwtRequirement { requires_type: Some(requirement) };
+    let of = |requirement| message!(JwtRequirement { requires_type: Some(requirement) });
     let requirements = providers.into_iter().map(RequiresType::ProviderName).chain([otherwise]).map(of).collect();
-    of(RequiresType::RequiresAny(JwtRequirementOrList { requirements }))
+    of(RequiresType::RequiresAny(message!(JwtRequirementOrList { requirements })))
 }
 
 /// The settings of the filter on an API gateway. It verifies only the requests of routes that name a requirement.
@@ -213,26 +217,26 @@ pub(in crate::resources) fn of_gateway(tokens: &EdgeTokens) -> Resource {
     let providers: HashMap<_, _> =
         tokens.providers.0.iter().map(|spec| (spec.name.clone(), provider(spec, &locations(spec)))).collect();
 
-    let requiring = |requirement| JwtRequirement { requires_type: Some(requirement) };
+    let requiring = |requirement| message!(JwtRequirement { requires_type: Some(requirement) });
     let any_of = |names: &BTreeSet<String>| {
         let known = names.iter().filter(|name| providers.contains_key(*name));
         let mut requirements: Vec<_> = known.map(|name| requiring(RequiresType::ProviderName(name.clone()))).collect();
         match requirements.len() {
             // Without a provider nothing is verified, so the route's RBAC rule refuses every request.
             0 | 1 => requirements.pop().unwrap_or_default(),
-            _ => requiring(RequiresType::RequiresAny(JwtRequirementOrList { requirements })),
+            _ => requiring(RequiresType::RequiresAny(message!(JwtRequirementOrList { requirements }))),
         }
     };
 
     let requirement_map = tokens.choices.iter().map(|names| (requirement_name(names), any_of(names))).collect();
-    let filter = JwtAuthentication { providers, requirement_map, ..JwtAuthentication::default() };
-    Resource::of(&TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) })
+    let filter = message!(JwtAuthentication { providers, requirement_map });
+    Resource::of(&message!(TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(any(&filter)) }))
 }
 
 /// The settings of an API gateway's route that needs a JWT of one of these providers.
 pub(in crate::resources) fn of_route(providers: &BTreeSet<String>) -> Any {
     let name = per_route_config::RequirementSpecifier::RequirementName(requirement_name(providers));
-    any(&PerRouteConfig { requirement_specifier: Some(name) })
+    any(&message!(PerRouteConfig { requirement_specifier: Some(name) }))
 }
 
 fn requirement_name(providers: &BTreeSet<String>) -> String {
@@ -245,15 +249,13 @@ fn provider(spec: &TokenProvider, locations: &[TokenLocation]) -> JwtProvider {
         VerificationKeys::Set(text) => data_source::Specifier::InlineString(text.clone()),
         VerificationKeys::File(path) => data_source::Specifier::Filename(path.clone()),
     };
-    let keys = DataSource { specifier: Some(keys), ..DataSource::default() };
-    let header = |(claim, header): &(String, String)| JwtClaimToHeader {
-        header_name: header.clone(),
-        claim_name: claim.clone(),
-        ..JwtClaimToHeader::default()
+    let keys = message!(DataSource { specifier: Some(keys) });
+    let header = |(claim, header): &(String, String)| {
+        message!(JwtClaimToHeader { header_name: header.clone(), claim_name: claim.clone() })
     };
     let (payload_header, is_padded) = spec.payload_header.clone().unwrap_or_default();
 
-    let mut provider = JwtProvider {
+    let mut provider = message!(JwtProvider {
         issuer: spec.issuer.clone(),
         audiences: spec.audiences.clone(),
         // Without this, a token that never expires would be valid.
@@ -264,16 +266,14 @@ fn provider(spec: &TokenProvider, locations: &[TokenLocation]) -> JwtProvider {
         pad_forward_payload_header: is_padded,
         payload_in_metadata: payload_key(&spec.name),
         claim_to_headers: spec.claim_headers.iter().map(header).collect(),
-        jwt_cache_config: (spec.cache_size > 0)
-            .then(|| JwtCacheConfig { jwt_cache_size: spec.cache_size, ..JwtCacheConfig::default() }),
+        jwt_cache_config: (spec.cache_size > 0).then(|| message!(JwtCacheConfig { jwt_cache_size: spec.cache_size })),
         jwks_source_specifier: Some(JwksSourceSpecifier::LocalJwks(keys)),
-        ..JwtProvider::default()
-    };
+    });
 
     for location in locations {
         match location {
             TokenLocation::Header { name, prefix } => {
-                provider.from_headers.push(JwtHeader { name: name.clone(), value_prefix: prefix.clone() });
+                provider.from_headers.push(message!(JwtHeader { name: name.clone(), value_prefix: prefix.clone() }));
             }
             TokenLocation::QueryParameter(name) => provider.from_params.push(name.clone()),
             TokenLocation::Cookie(name) => provider.from_cookies.push(name.clone()),

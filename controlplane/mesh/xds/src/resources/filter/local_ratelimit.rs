@@ -18,6 +18,7 @@ use weft_proto::envoy::route::rate_limit::Action;
 use weft_proto::envoy::route::rate_limit::action::{ActionSpecifier, GenericKey, HeaderValueMatch, RequestHeaders};
 use weft_proto::envoy::route::{HeaderMatcher, RateLimit as Descriptors};
 use weft_proto::google::protobuf::Duration;
+use weft_proto::message;
 use weft_proto::{Name, any};
 
 use super::{FilterSettings, Listener};
@@ -54,53 +55,51 @@ pub(in crate::resources) fn settings(
         let (entry, action) = descriptor(position, &limit.limited, datacenter, domains.current);
         let of_alias = domains.alias.map(|alias| descriptor(position, &limit.limited, datacenter, alias).0);
         let of_alias = of_alias.filter(|other| *other != entry);
-        descriptors.extend(std::iter::once(entry).chain(of_alias).map(|entry| LocalRateLimitDescriptor {
-            entries: vec![entry],
-            token_bucket: Some(bucket(limit.per_second, limit.burst)),
-            ..LocalRateLimitDescriptor::default()
+        descriptors.extend(std::iter::once(entry).chain(of_alias).map(|entry| {
+            message!(LocalRateLimitDescriptor {
+                entries: vec![entry],
+                token_bucket: Some(bucket(limit.per_second, limit.burst)),
+            })
         }));
 
         // The limits of several callers have the same action.
-        let selector =
-            Descriptors { actions: vec![Action { action_specifier: Some(action) }], ..Descriptors::default() };
+        let selector = message!(Descriptors { actions: vec![message!(Action { action_specifier: Some(action) })] });
         if !rate_limits.contains(&selector) {
             rate_limits.push(selector);
         }
     }
 
-    let filter = LocalRateLimit { rate_limits, ..with_buckets(descriptors) };
-    Resource::of(&TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(&filter)) })
+    let filter = message!(LocalRateLimit { rate_limits, ..with_buckets(descriptors) });
+    Resource::of(&message!(TypedExtensionConfig { name: name.to_owned(), typed_config: Some(any(&filter)) }))
 }
 
 /// The filter with these buckets, and without the actions that choose them.
 pub(super) fn with_buckets(descriptors: Vec<LocalRateLimitDescriptor>) -> LocalRateLimit {
     let share = if descriptors.is_empty() { 0 } else { MILLION };
-    let share = RuntimeFractionalPercent { default_value: Some(millionths(share)), ..Default::default() };
-    let header = HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned(), ..HeaderValue::default() };
-    LocalRateLimit {
+    let share = message!(RuntimeFractionalPercent { default_value: Some(millionths(share)) });
+    let header = message!(HeaderValue { key: "retry-after".to_owned(), value: "1".to_owned() });
+    message!(LocalRateLimit {
         stat_prefix: "rate_limit".to_owned(),
         // Envoy requires this bucket. Only requests to which no limit applies take tokens from it.
         token_bucket: Some(bucket(u32::MAX, u32::MAX)),
         always_consume_default_token_bucket: Some(boolean(false)),
         filter_enabled: Some(share.clone()),
         filter_enforced: Some(share),
-        response_headers_to_add: vec![HeaderValueOption {
+        response_headers_to_add: vec![message!(HeaderValueOption {
             header: Some(header),
             append_action: header_value_option::HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
-            ..HeaderValueOption::default()
-        }],
+        })],
         descriptors,
         max_dynamic_descriptors: Some(uint(BUCKETS_MAX)),
-        ..LocalRateLimit::default()
-    }
+    })
 }
 
 fn bucket(per_second: u32, burst: u32) -> TokenBucket {
-    TokenBucket {
+    message!(TokenBucket {
         max_tokens: burst,
         tokens_per_fill: Some(uint(per_second)),
-        fill_interval: Some(Duration { seconds: 1, nanos: 0 }),
-    }
+        fill_interval: Some(message!(Duration { seconds: 1, nanos: 0 })),
+    })
 }
 
 /// The key and the value of the bucket at `position`, and the action that computes them from a request. An empty value
@@ -113,7 +112,7 @@ fn descriptor(
 ) -> (Entry, ActionSpecifier) {
     match limited {
         Limited::Path { path, others } => {
-            let entry = Entry { key: "path".to_owned(), value: position.to_string() };
+            let entry = message!(Entry { key: "path".to_owned(), value: position.to_string() });
             let action = path_action(&entry, path.as_ref(), others);
             (entry, action)
         }
@@ -121,18 +120,14 @@ fn descriptor(
         Limited::Caller(service, key) => {
             let datacenter = if *key == CallerKey::SpiffeId { datacenter.as_str() } else { "" };
             let value = spiffe::service_id(service.as_str(), datacenter, trust_domain);
-            (Entry { key: CALLER.to_owned(), value }, caller(*key))
+            (message!(Entry { key: CALLER.to_owned(), value }), caller(*key))
         }
-        Limited::EachCaller(key) => (Entry { key: CALLER.to_owned(), value: String::new() }, caller(*key)),
+        Limited::EachCaller(key) => (message!(Entry { key: CALLER.to_owned(), value: String::new() }), caller(*key)),
 
         Limited::EachValue { header } => {
             let key = format!("header {header}");
-            let action = RequestHeaders {
-                header_name: header.clone(),
-                descriptor_key: key.clone(),
-                ..RequestHeaders::default()
-            };
-            (Entry { key, value: String::new() }, ActionSpecifier::RequestHeaders(action))
+            let action = message!(RequestHeaders { header_name: header.clone(), descriptor_key: key.clone() });
+            (message!(Entry { key, value: String::new() }), ActionSpecifier::RequestHeaders(action))
         }
     }
 }
@@ -145,14 +140,9 @@ fn path_action(entry: &Entry, path: Option<&Text>, others: &[Text]) -> ActionSpe
     let descriptor_key = entry.key.clone();
     let descriptor_value = entry.value.clone();
     if headers.is_empty() {
-        return ActionSpecifier::GenericKey(GenericKey { descriptor_key, descriptor_value, ..GenericKey::default() });
+        return ActionSpecifier::GenericKey(message!(GenericKey { descriptor_key, descriptor_value }));
     }
-    ActionSpecifier::HeaderValueMatch(HeaderValueMatch {
-        descriptor_key,
-        descriptor_value,
-        headers,
-        ..HeaderValueMatch::default()
-    })
+    ActionSpecifier::HeaderValueMatch(message!(HeaderValueMatch { descriptor_key, descriptor_value, headers }))
 }
 
 /// The SPIFFE ID of the caller. No other action of Envoy gives it.
@@ -163,22 +153,20 @@ fn caller(key: CallerKey) -> ActionSpecifier {
             format!(r"re.extract(connection.uri_san_peer_certificate, r'{}', r'\1\2')", patterns::AROUND_DATACENTER)
         }
     };
-    let expression = Descriptor {
+    let expression = message!(Descriptor {
         descriptor_key: CALLER.to_owned(),
         expr_specifier: Some(descriptor::ExprSpecifier::Text(text)),
-        ..Descriptor::default()
-    };
-    ActionSpecifier::Extension(TypedExtensionConfig {
+    });
+    ActionSpecifier::Extension(message!(TypedExtensionConfig {
         name: "envoy.rate_limit_descriptors.expr".to_owned(),
         typed_config: Some(any(&expression)),
-    })
+    }))
 }
 
 fn matcher(path: &Text, invert: bool) -> HeaderMatcher {
-    HeaderMatcher {
+    message!(HeaderMatcher {
         name: ":path".to_owned(),
         invert_match: invert,
         header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(string_matcher(path))),
-        ..HeaderMatcher::default()
-    }
+    })
 }

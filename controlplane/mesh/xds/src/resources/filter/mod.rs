@@ -37,6 +37,7 @@ use weft_model::config_entry::Protocol;
 use weft_proto::envoy::core::{ExtensionConfigSource, TypedExtensionConfig};
 use weft_proto::envoy::filter::network::http_connection_manager::{HttpFilter, http_filter};
 use weft_proto::envoy::listener::{Filter, FilterChain, filter};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::common::ads;
@@ -181,9 +182,9 @@ pub(super) fn separate(chain: &mut FilterChain, name: String) -> Option<Resource
     let last = chain.filters.last_mut()?;
     let Some(filter::ConfigType::TypedConfig(config)) = last.config_type.clone() else { return None };
     let type_urls = vec![config.type_url.clone()];
-    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..ExtensionConfigSource::default() };
-    *last = Filter { name: name.clone(), config_type: Some(filter::ConfigType::ConfigDiscovery(source)) };
-    Some(Resource::of(&TypedExtensionConfig { name, typed_config: Some(config) }))
+    let source = message!(ExtensionConfigSource { config_source: Some(ads()), type_urls });
+    *last = message!(Filter { name: name.clone(), config_type: Some(filter::ConfigType::ConfigDiscovery(source)) });
+    Some(Resource::of(&message!(TypedExtensionConfig { name, typed_config: Some(config) })))
 }
 
 /// The network filter of a transparent proxy's listener that forwards connections to the address which the application has
@@ -223,17 +224,18 @@ fn http_filters(listener: &Listener<'_>, settings: &Settings) -> Vec<HttpFilter>
     let configured = |(name, configure): &(&str, Configure)| {
         let config_type = match configure(listener)? {
             FilterSettings::Fixed(config) => http_filter::ConfigType::TypedConfig(config),
-            FilterSettings::Separate { type_urls } => http_filter::ConfigType::ConfigDiscovery(ExtensionConfigSource {
-                config_source: Some(ads()),
-                type_urls,
-                ..ExtensionConfigSource::default()
-            }),
+            FilterSettings::Separate { type_urls } => {
+                http_filter::ConfigType::ConfigDiscovery(message!(ExtensionConfigSource {
+                    config_source: Some(ads()),
+                    type_urls,
+                }))
+            }
         };
         // Routes of a gateway turn these filters on, so that they, and settings which Envoy rejects, affect no other route.
         let is_of_routes =
             matches!(listener, Listener::Edge(_)) && (*name == jwt_authn::NAME || grpc_web::FILTERS.contains(name));
         let disabled = is_of_routes || [drain::NAME, admission::NAME].contains(name);
-        Some(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled, ..HttpFilter::default() })
+        Some(message!(HttpFilter { name: (*name).to_owned(), config_type: Some(config_type), disabled }))
     };
     let edge = if let Listener::Edge(spec) = listener { Some(*spec) } else { None };
     let first = BEFORE_EXTENSIONS.iter();
@@ -256,5 +258,5 @@ fn inbound_stat_prefix(spec: &Inbound) -> String {
 }
 
 pub(super) fn network(name: &str, config: Any) -> Filter {
-    Filter { name: name.to_owned(), config_type: Some(filter::ConfigType::TypedConfig(config)) }
+    message!(Filter { name: name.to_owned(), config_type: Some(filter::ConfigType::TypedConfig(config)) })
 }

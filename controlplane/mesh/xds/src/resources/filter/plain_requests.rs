@@ -26,6 +26,7 @@ use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener, Liste
 use weft_proto::envoy::route::{
     Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost, route, route_action, route_match,
 };
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::{grpc_stats, hcm, network, router, tcp_proxy};
@@ -54,19 +55,18 @@ pub(in crate::resources) fn resources(spec: &Inbound) -> Vec<Resource> {
     let Some(app) = &spec.plain_requests else { return Vec::new() };
 
     let app = LocalApp { keeps_header_case: true, ..LocalApp::clone(app) };
-    let counting = Cluster {
+    let counting = message!(Cluster {
         // Strangers must not share a connection, which schemes such as NTLM authenticate as a whole.
         connection_pool_per_downstream_connection: true,
         ..application::with_source(&format!("{PLAIN_PREFIX}{}", spec.cluster()), &app)
-    };
+    });
 
     let name = internal_name(spec);
-    let internal = Cluster {
+    let internal = message!(Cluster {
         load_assignment: Some(internal_endpoint(name.clone(), &name)),
         circuit_breakers: counting.circuit_breakers.clone(),
         name,
-        ..Cluster::default()
-    };
+    });
     vec![Resource::of(&listener(spec, &counting.name)), Resource::of(&internal), Resource::of(&counting)]
 }
 
@@ -77,47 +77,41 @@ fn internal_name(spec: &Inbound) -> String {
 fn listener(spec: &Inbound, counting: &str) -> Listener {
     let versions: &[&str] = if spec.protocol == Protocol::Http { &["http/1.0", "http/1.1"] } else { &["h2c"] };
     let application_protocols = versions.iter().map(|version| (*version).to_owned()).collect();
-    let requests = FilterChain {
-        filter_chain_match: Some(FilterChainMatch { application_protocols, ..FilterChainMatch::default() }),
+    let requests = message!(FilterChain {
+        filter_chain_match: Some(message!(FilterChainMatch { application_protocols })),
         filters: vec![network(hcm::NAME, any(&manager(spec, counting)))],
-        ..FilterChain::default()
-    };
+    });
 
-    let proxy = TcpProxy {
+    let proxy = message!(TcpProxy {
         stat_prefix: STAT_PREFIX.to_owned(),
         cluster_specifier: Some(ClusterSpecifier::Cluster(spec.cluster())),
         idle_timeout: Some(millis(0)),
-        ..TcpProxy::default()
-    };
-    let others = FilterChain { filters: vec![network(tcp_proxy::NAME, any(&proxy))], ..FilterChain::default() };
+    });
+    let others = message!(FilterChain { filters: vec![network(tcp_proxy::NAME, any(&proxy))] });
 
-    let no_settings = Any { type_url: HTTP_INSPECTOR.to_owned(), ..Any::default() };
-    Listener {
+    let no_settings = message!(Any { type_url: HTTP_INSPECTOR.to_owned() });
+    message!(Listener {
         name: internal_name(spec),
-        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig {})),
-        listener_filters: vec![ListenerFilter {
+        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig::default())),
+        listener_filters: vec![message!(ListenerFilter {
             name: "envoy.filters.listener.http_inspector".to_owned(),
             config_type: Some(listener_filter::ConfigType::TypedConfig(no_settings)),
-            ..ListenerFilter::default()
-        }],
+        })],
         listener_filters_timeout: Some(millis(INSPECTION_MS)),
         continue_on_listener_filters_timeout: true,
         filter_chains: vec![requests, others],
-        ..Listener::default()
-    }
+    })
 }
 
 /// Changes requests as little as Envoy can. It has no timeouts, because the public listener closes idle connections.
 fn manager(spec: &Inbound, counting: &str) -> HttpConnectionManager {
-    let quiet_router = Router { suppress_envoy_headers: true, ..Router::default() };
+    let quiet_router = message!(Router { suppress_envoy_headers: true });
     let filters = [(grpc_stats::NAME, any(&FilterConfig::default())), (router::NAME, any(&quiet_router))];
-    let filters = filters.map(|(name, config)| HttpFilter {
-        name: name.to_owned(),
-        config_type: Some(http_filter::ConfigType::TypedConfig(config)),
-        ..HttpFilter::default()
+    let filters = filters.map(|(name, config)| {
+        message!(HttpFilter { name: name.to_owned(), config_type: Some(http_filter::ConfigType::TypedConfig(config)) })
     });
 
-    HttpConnectionManager {
+    message!(HttpConnectionManager {
         stat_prefix: STAT_PREFIX.to_owned(),
         route_specifier: Some(RouteSpecifier::RouteConfig(routes(counting))),
         http_filters: filters.into(),
@@ -127,28 +121,22 @@ fn manager(spec: &Inbound, counting: &str) -> HttpConnectionManager {
         proxy_100_continue: true,
         stream_idle_timeout: Some(millis(0)),
         max_request_headers_kb: spec.limits.request_headers_kb.map(uint),
-        upgrade_configs: vec![UpgradeConfig { upgrade_type: "websocket".to_owned(), ..UpgradeConfig::default() }],
+        upgrade_configs: vec![message!(UpgradeConfig { upgrade_type: "websocket".to_owned() })],
         http_protocol_options: Some(hcm::tolerant(http1_protocol_options(true))),
-        http2_protocol_options: Some(Http2ProtocolOptions { allow_connect: true, ..Http2ProtocolOptions::default() }),
-        ..HttpConnectionManager::default()
-    }
+        http2_protocol_options: Some(message!(Http2ProtocolOptions { allow_connect: true })),
+    })
 }
 
 fn routes(counting: &str) -> RouteConfiguration {
-    let all = RouteMatch {
-        path_specifier: Some(route_match::PathSpecifier::Prefix("/".to_owned())),
-        ..RouteMatch::default()
-    };
-    let forward = route::Action::Route(RouteAction {
+    let all = message!(RouteMatch { path_specifier: Some(route_match::PathSpecifier::Prefix("/".to_owned())) });
+    let forward = route::Action::Route(message!(RouteAction {
         cluster_specifier: Some(route_action::ClusterSpecifier::Cluster(counting.to_owned())),
         timeout: Some(millis(0)),
-        ..RouteAction::default()
-    });
-    let host = VirtualHost {
+    }));
+    let host = message!(VirtualHost {
         name: STAT_PREFIX.to_owned(),
         domains: vec!["*".to_owned()],
-        routes: vec![Route { r#match: Some(all), action: Some(forward), ..Route::default() }],
-        ..VirtualHost::default()
-    };
-    RouteConfiguration { virtual_hosts: vec![host], validate_clusters: Some(boolean(false)), ..Default::default() }
+        routes: vec![message!(Route { r#match: Some(all), action: Some(forward) })],
+    });
+    message!(RouteConfiguration { virtual_hosts: vec![host], validate_clusters: Some(boolean(false)) })
 }

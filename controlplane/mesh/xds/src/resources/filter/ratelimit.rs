@@ -9,6 +9,7 @@ use weft_proto::envoy::rate_limit_service::RateLimitServiceConfig;
 use weft_proto::envoy::route;
 use weft_proto::envoy::route::rate_limit::Action;
 use weft_proto::envoy::route::rate_limit::action::{ActionSpecifier, GenericKey};
+use weft_proto::message;
 use weft_proto::{Name, any};
 
 use super::{FilterSettings, Listener};
@@ -30,24 +31,23 @@ pub(in crate::resources) fn settings(name: &str, limit: &SharedLimit) -> Resourc
     let config = limit.0.as_ref().map_or_else(
         || any(&Rbac::default()),
         |domain| {
-            let service = RateLimitServiceConfig {
+            let service = message!(RateLimitServiceConfig {
                 grpc_service: Some(grpc_service(AGENT.to_owned())),
                 transport_api_version: ApiVersion::V3.into(),
-            };
-            any(&RateLimit {
+            });
+            any(&message!(RateLimit {
                 domain: domain.clone(),
                 timeout: Some(millis(TIMEOUT_MS)),
                 rate_limit_service: Some(service),
-                ..RateLimit::default()
-            })
+            }))
         },
     );
-    Resource::of(&TypedExtensionConfig { name: name.to_owned(), typed_config: Some(config) })
+    Resource::of(&message!(TypedExtensionConfig { name: name.to_owned(), typed_config: Some(config) }))
 }
 
 /// What a route tells the filter about its requests. Without it, Envoy would not ask.
 pub(in crate::resources) fn of_route() -> route::RateLimit {
-    let all = GenericKey { descriptor_value: "all".to_owned(), ..GenericKey::default() };
-    let action = Action { action_specifier: Some(ActionSpecifier::GenericKey(all)) };
-    route::RateLimit { actions: vec![action], ..route::RateLimit::default() }
+    let all = message!(GenericKey { descriptor_value: "all".to_owned() });
+    let action = message!(Action { action_specifier: Some(ActionSpecifier::GenericKey(all)) });
+    message!(route::RateLimit { actions: vec![action] })
 }

@@ -28,6 +28,7 @@ use weft_proto::envoy::rbac::rbac::Action;
 use weft_proto::envoy::rbac::{Permission, Policy, Principal, Rbac, SourcedMetadata, permission, principal};
 use weft_proto::envoy::route::HeaderMatcher;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::route_authorizer;
@@ -59,8 +60,8 @@ pub(super) fn http(listener: &Listener<'_>) -> Option<FilterSettings> {
 }
 
 pub(in crate::resources) fn nobody() -> Any {
-    let nobody = Rbac { action: Action::Allow.into(), ..Rbac::default() };
-    any(&http::rbac::Rbac { rules: Some(nobody), ..http::rbac::Rbac::default() })
+    let nobody = message!(Rbac { action: Action::Allow.into() });
+    any(&message!(http::rbac::Rbac { rules: Some(nobody) }))
 }
 
 pub(super) const TRIAL: &str = "weft.trial";
@@ -77,13 +78,12 @@ pub(in crate::resources) fn http_rules(
     form: ListenerForm,
     search: RevokedSearch,
 ) -> Any {
-    let rbac = http::rbac::Rbac {
+    let rbac = message!(http::rbac::Rbac {
         rules: Some(rules(authorization, form, search)),
         shadow_rules: authorization.audit.as_deref().map(|audit| rules(audit, form, search)),
         shadow_rules_stat_prefix: authorization.trial.map(agent_log::trial_prefix).unwrap_or_default(),
-        ..http::rbac::Rbac::default()
-    };
-    any(&http::rbac::RbacPerRoute { rbac: Some(rbac) })
+    });
+    any(&message!(http::rbac::RbacPerRoute { rbac: Some(rbac) }))
 }
 
 /// The rule of an API gateway's route: it allows the requests that meet the condition, from the clients that pass `sources`.
@@ -96,7 +96,8 @@ pub(in crate::resources) fn of_route(
 ) -> Option<Any> {
     if needs_authorizers {
         let is_present = filter_state_matcher::Matcher::StringMatch(common::exact(route_authorizer::PRESENT_VALUE));
-        let marker = FilterStateMatcher { key: route_authorizer::PRESENT.to_owned(), matcher: Some(is_present) };
+        let marker =
+            message!(FilterStateMatcher { key: route_authorizer::PRESENT.to_owned(), matcher: Some(is_present) });
 
         let mut policy = of_clients(condition.unwrap_or(&Expr::Always(true)), sources, address);
         policy.principals.push(identified(principal::Identifier::FilterState(marker)));
@@ -112,7 +113,7 @@ pub(in crate::resources) fn of_route(
 /// The rules that allow everything to the clients that pass address lists.
 pub(in crate::resources) fn of_sources(sources: &SourceRule, address: ClientAddress) -> Rbac {
     let policy = of_clients(&Expr::Always(true), sources, address);
-    Rbac { action: Action::Allow.into(), policies: HashMap::from([(SOURCES.to_owned(), policy)]), ..Rbac::default() }
+    message!(Rbac { action: Action::Allow.into(), policies: HashMap::from([(SOURCES.to_owned(), policy)]) })
 }
 
 fn of_clients(condition: &Expr, sources: &SourceRule, address: ClientAddress) -> Policy {
@@ -134,7 +135,7 @@ fn of_clients(condition: &Expr, sources: &SourceRule, address: ClientAddress) ->
     if all.is_empty() {
         return of_any_client(condition);
     }
-    Policy { principals: vec![all_of(all)], ..of_any_client(condition) }
+    message!(Policy { principals: vec![all_of(all)], ..of_any_client(condition) })
 }
 
 /// The conditions that one kind of address has to meet, all of them.
@@ -154,29 +155,25 @@ fn within(Ranges { allowed, denied }: Ranges, kind: fn(CidrRange) -> principal::
 /// The rule that allows the requests that meet the condition, from callers whose SPIFFE ID matches one of the patterns.
 pub(in crate::resources) fn of_callers(patterns: &[String], condition: &Expr) -> Any {
     let principals = patterns.iter().map(|pattern| authenticated(pattern)).collect();
-    allowing("callers", Policy { principals, ..of_any_client(condition) })
+    allowing("callers", message!(Policy { principals, ..of_any_client(condition) }))
 }
 
 fn allowing(name: &str, policy: Policy) -> Any {
-    let rules =
-        Rbac { action: Action::Allow.into(), policies: HashMap::from([(name.to_owned(), policy)]), ..Rbac::default() };
-    any(&http::rbac::RbacPerRoute {
-        rbac: Some(http::rbac::Rbac { rules: Some(rules), ..http::rbac::Rbac::default() }),
-    })
+    let rules = message!(Rbac { action: Action::Allow.into(), policies: HashMap::from([(name.to_owned(), policy)]) });
+    any(&message!(http::rbac::RbacPerRoute { rbac: Some(message!(http::rbac::Rbac { rules: Some(rules) })) }))
 }
 
 pub(super) fn of_any_client(condition: &Expr) -> Policy {
     let principals = vec![identified(principal::Identifier::Any(true))];
-    Policy { principals, permissions: vec![permission(condition)], ..Policy::default() }
+    message!(Policy { principals, permissions: vec![permission(condition)] })
 }
 
 /// The RBAC filter for connections to a service whose protocol is TCP.
 pub(in crate::resources) fn network(authorization: &Authorization, form: ListenerForm, search: RevokedSearch) -> Any {
-    any(&network::rbac::Rbac {
+    any(&message!(network::rbac::Rbac {
         stat_prefix: "connect_authz".to_owned(),
         rules: Some(rules(authorization, form, search)),
-        ..network::rbac::Rbac::default()
-    })
+    }))
 }
 
 /// Converts compiled intentions and grants into RBAC policies. All policies have the same action, `listed`, and
@@ -188,14 +185,14 @@ fn rules(authorization: &Authorization, form: ListenerForm, search: RevokedSearc
     if !authorization.layer4.is_empty() {
         let principals = callers(&authorization.layer4);
         let permissions = vec![rule(permission::Rule::Any(true))];
-        policies.insert(LAYER4.to_owned(), Policy { principals, permissions, ..Policy::default() });
+        policies.insert(LAYER4.to_owned(), message!(Policy { principals, permissions }));
     }
     for (position, policy) in authorization.layer7.iter().enumerate() {
         let principals = callers(std::slice::from_ref(&policy.principal));
         let permissions = policy.rules.iter().map(permission).collect();
         let name = format!("{LAYER7}-{position}");
         callers_by_policy.insert(name.clone(), &policy.principal);
-        policies.insert(name, Policy { principals, permissions, ..Policy::default() });
+        policies.insert(name, message!(Policy { principals, permissions }));
     }
 
     // Grants allow, so policies that deny have to be inverted before grants can join them.
@@ -230,7 +227,7 @@ fn rules(authorization: &Authorization, form: ListenerForm, search: RevokedSearc
         intention::Action::Allow => Action::Allow,
         intention::Action::Deny => Action::Deny,
     };
-    Rbac { action: action.into(), policies, ..Rbac::default() }
+    message!(Rbac { action: action.into(), policies })
 }
 
 /// The policies that match exactly the requests that the given ones do not, of which no two have a common caller. Grants
@@ -239,7 +236,9 @@ fn complement(policies: HashMap<String, Policy>) -> HashMap<String, Policy> {
     let mut policies = BTreeMap::from_iter(policies);
     let named: Vec<_> = policies.values().flat_map(|policy| policy.principals.clone()).collect();
     for policy in policies.values_mut() {
-        let any = rule(permission::Rule::OrRules(permission::Set { rules: std::mem::take(&mut policy.permissions) }));
+        let any = rule(permission::Rule::OrRules(message!(permission::Set {
+            rules: std::mem::take(&mut policy.permissions),
+        })));
         policy.permissions = vec![rule(permission::Rule::NotRule(Box::new(any)))];
     }
     let mut others = of_any_client(&Expr::Always(true));
@@ -261,7 +260,7 @@ fn of_several_domains(domains: &[&str]) -> Option<Principal> {
     }
     let of = |domain: &&str| {
         let principal_name = Some(common::pattern(TextPattern::Prefix(spiffe::prefix(domain))));
-        identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
+        identified(principal::Identifier::Authenticated(message!(principal::Authenticated { principal_name })))
     };
     let both = all_of([left, right].map(|half| any_of(half.iter().map(of).collect())).into());
     Some(any_of(std::iter::once(both).chain([left, right].into_iter().filter_map(of_several_domains)).collect()))
@@ -282,7 +281,7 @@ fn holders(revoked: &Revoked, search: RevokedSearch) -> Principal {
 
 fn named(pattern: TextPattern) -> Principal {
     let principal_name = Some(common::pattern(pattern));
-    identified(principal::Identifier::Authenticated(principal::Authenticated { principal_name }))
+    identified(principal::Identifier::Authenticated(message!(principal::Authenticated { principal_name })))
 }
 
 /// Envoy tries rules one by one, so sorted holders are grouped by their first `digits`, and each group by one more.
@@ -306,8 +305,8 @@ fn search_by_rules(holders: &[Holder], digits: usize) -> Principal {
 
 /// Envoy's rules and maps take a message for each key. A script searches one sorted string instead.
 fn search_by_script(holders: &[Holder]) -> Principal {
-    let code = DataSource { specifier: Some(Specifier::InlineBytes(search_script(holders))), ..DataSource::default() };
-    named(TextPattern::Custom(matcher::extension(LUA_MATCHER, &Lua { source_code: Some(code) })))
+    let code = message!(DataSource { specifier: Some(Specifier::InlineBytes(search_script(holders))) });
+    named(TextPattern::Custom(matcher::extension(LUA_MATCHER, &message!(Lua { source_code: Some(code) }))))
 }
 
 /// The Lua script that searches sorted holders. They are raw bytes, because Envoy keeps several copies of each version of the
@@ -356,7 +355,7 @@ fn deny(policies: &mut HashMap<String, Policy>, name: &str, listed: intention::A
         intention::Action::Deny => {
             let principals = vec![callers];
             let permissions = vec![rule(permission::Rule::Any(true))];
-            policies.insert(name.to_owned(), Policy { principals, permissions, ..Policy::default() });
+            policies.insert(name.to_owned(), message!(Policy { principals, permissions }));
         }
         intention::Action::Allow => {
             for policy in policies.values_mut() {
@@ -367,11 +366,11 @@ fn deny(policies: &mut HashMap<String, Policy>, name: &str, listed: intention::A
 }
 
 fn all_of(ids: Vec<Principal>) -> Principal {
-    identified(principal::Identifier::AndIds(principal::Set { ids }))
+    identified(principal::Identifier::AndIds(message!(principal::Set { ids })))
 }
 
 fn any_of(ids: Vec<Principal>) -> Principal {
-    identified(principal::Identifier::OrIds(principal::Set { ids }))
+    identified(principal::Identifier::OrIds(message!(principal::Set { ids })))
 }
 
 /// The principals of a policy for these callers. Envoy tries them one by one, so lean listeners get as few as possible.
@@ -416,25 +415,27 @@ pub(super) fn principal(caller: &Caller, domains: Domains<'_>) -> Principal {
 }
 
 fn authenticated(pattern: &str) -> Principal {
-    identified(principal::Identifier::Authenticated(principal::Authenticated {
+    identified(principal::Identifier::Authenticated(message!(principal::Authenticated {
         principal_name: Some(matching(pattern)),
-    }))
+    })))
 }
 
 fn identified(identifier: principal::Identifier) -> Principal {
-    Principal { identifier: Some(identifier) }
+    message!(Principal { identifier: Some(identifier) })
 }
 
 pub(super) fn permission(expr: &Expr) -> Permission {
     use permission::Rule;
-    let set = |parts: &[Expr]| permission::Set { rules: parts.iter().map(permission).collect() };
+    let set = |parts: &[Expr]| message!(permission::Set { rules: parts.iter().map(permission).collect() });
     rule(match expr {
         Expr::Always(true) => Rule::Any(true),
         Expr::Always(false) => Rule::NotRule(Box::new(rule(Rule::Any(true)))),
         Expr::All(parts) => Rule::AndRules(set(parts)),
         Expr::Any(parts) => Rule::OrRules(set(parts)),
         Expr::Not(part) => Rule::NotRule(Box::new(permission(part))),
-        Expr::Path(path) => Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(string_matcher(path))) }),
+        Expr::Path(path) => {
+            Rule::UrlPath(message!(PathMatcher { rule: Some(path_matcher::Rule::Path(string_matcher(path))) }))
+        }
         Expr::Header { name, text } => {
             Rule::Header(header(name, HeaderMatchSpecifier::StringMatch(string_matcher(text))))
         }
@@ -445,37 +446,39 @@ pub(super) fn permission(expr: &Expr) -> Permission {
 
 /// Matches requests in which the `jwt_authn` filter has verified a JWT of this provider, with `claim` if one is given.
 fn token(provider: &str, claim: Option<&RequiredClaim>) -> SourcedMetadata {
-    let segment =
-        |key: &String| metadata_matcher::PathSegment { segment: Some(path_segment::Segment::Key(key.clone())) };
+    let segment = |key: &String| {
+        message!(metadata_matcher::PathSegment { segment: Some(path_segment::Segment::Key(key.clone())) })
+    };
     let claim_path = claim.map_or(&[][..], |claim| &claim.path);
 
-    let matching = |pattern| ValueMatcher { match_pattern: Some(pattern) };
+    let matching = |pattern| message!(ValueMatcher { match_pattern: Some(pattern) });
     let value = match claim {
         None => matching(MatchPattern::PresentMatch(true)),
         Some(claim) => {
             // The claim is either the required string or a list that contains it.
             let single = matching(MatchPattern::StringMatch(exact(&claim.value)));
-            let list = ListMatcher { match_pattern: Some(list_matcher::MatchPattern::OneOf(Box::new(single.clone()))) };
+            let list = message!(ListMatcher {
+                match_pattern: Some(list_matcher::MatchPattern::OneOf(Box::new(single.clone()))),
+            });
             let either = vec![single, matching(MatchPattern::ListMatch(Box::new(list)))];
-            matching(MatchPattern::OrMatch(OrMatcher { value_matchers: either }))
+            matching(MatchPattern::OrMatch(message!(OrMatcher { value_matchers: either })))
         }
     };
 
-    let matcher = MetadataMatcher {
+    let matcher = message!(MetadataMatcher {
         filter: jwt_authn::NAME.to_owned(),
         path: std::iter::once(&jwt_authn::payload_key(provider)).chain(claim_path).map(segment).collect(),
         value: Some(value),
-        ..MetadataMatcher::default()
-    };
-    SourcedMetadata { metadata_matcher: Some(matcher), ..SourcedMetadata::default() }
+    });
+    message!(SourcedMetadata { metadata_matcher: Some(matcher) })
 }
 
 fn rule(rule: permission::Rule) -> Permission {
-    Permission { rule: Some(rule) }
+    message!(Permission { rule: Some(rule) })
 }
 
 fn header(name: &str, specifier: HeaderMatchSpecifier) -> HeaderMatcher {
-    HeaderMatcher { name: name.to_owned(), header_match_specifier: Some(specifier), ..HeaderMatcher::default() }
+    message!(HeaderMatcher { name: name.to_owned(), header_match_specifier: Some(specifier) })
 }
 
 #[cfg(test)]

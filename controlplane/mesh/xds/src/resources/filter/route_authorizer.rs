@@ -20,6 +20,7 @@ use weft_proto::envoy::kind::HttpStatus;
 use weft_proto::envoy::route::{FilterConfig, Route};
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 use weft_proto::{Any, ROUTE_AUTHORIZER, any};
 
 use crate::resources::common::{boolean, grpc_service, millis};
@@ -37,11 +38,11 @@ fn are_needed(spec: &EdgeHttp) -> bool {
 
 /// The filter that must precede the RBAC filter.
 pub(super) fn marker(spec: &EdgeHttp) -> Option<HttpFilter> {
-    let value = FilterStateValue {
+    let value = message!(FilterStateValue {
         factory_key: "envoy.string".to_owned(),
         ..super::set_filter_state::value(PRESENT, PRESENT_VALUE, SharedWithUpstream::None)
-    };
-    let config = set_filter_state::Config { on_request_headers: vec![value], ..Default::default() };
+    });
+    let config = message!(set_filter_state::Config { on_request_headers: vec![value] });
     are_needed(spec).then(|| of_routes(PRESENT, any(&config)))
 }
 
@@ -51,24 +52,22 @@ pub(super) fn filters(spec: &EdgeHttp) -> Vec<HttpFilter> {
     }
 
     let script = Specifier::InlineString(include_str!("route_authorizer.lua").to_owned());
-    let http = Lua {
-        default_source_code: Some(DataSource { specifier: Some(script), ..DataSource::default() }),
+    let http = message!(Lua {
+        default_source_code: Some(message!(DataSource { specifier: Some(script) })),
         clear_route_cache: Some(boolean(false)),
-        ..Lua::default()
-    };
+    });
     // Each route replaces this cluster, which does not exist.
-    let grpc = ExtAuthz {
+    let grpc = message!(ExtAuthz {
         services: Some(Services::GrpcService(grpc_service(GRPC.to_owned()))),
         transport_api_version: ApiVersion::V3.into(),
-        status_on_error: Some(HttpStatus { code: 503 }),
-        ..ExtAuthz::default()
-    };
+        status_on_error: Some(message!(HttpStatus { code: 503 })),
+    });
     vec![of_routes(ROUTE_AUTHORIZER, any(&http)), of_routes(GRPC, any(&grpc))]
 }
 
 fn of_routes(name: &str, config: Any) -> HttpFilter {
     let config_type = Some(ConfigType::TypedConfig(config));
-    HttpFilter { name: name.to_owned(), config_type, disabled: true, ..HttpFilter::default() }
+    message!(HttpFilter { name: name.to_owned(), config_type, disabled: true })
 }
 
 pub(in crate::resources) fn enable(
@@ -84,17 +83,17 @@ pub(in crate::resources) fn enable(
         return;
     }
 
-    let enabled = FilterConfig { config: Some(Any::default()), ..FilterConfig::default() };
+    let enabled = message!(FilterConfig { config: Some(Any::default()) });
     filters.insert(PRESENT.to_owned(), any(&enabled));
 
     if authorizer.http.is_some() {
-        let config = LuaPerRoute { filter_context: Some(settings(authorizer, cluster)), ..LuaPerRoute::default() };
+        let config = message!(LuaPerRoute { filter_context: Some(settings(authorizer, cluster)) });
         filters.insert(ROUTE_AUTHORIZER.to_owned(), any(&config));
     } else {
-        let service = GrpcService { timeout: Some(millis(authorizer.timeout_ms)), ..grpc_service(cluster) };
-        let check =
-            CheckSettings { service_override: Some(ServiceOverride::GrpcService(service)), ..Default::default() };
-        let config = ExtAuthzPerRoute { r#override: Some(ext_authz_per_route::Override::CheckSettings(check)) };
+        let service = message!(GrpcService { timeout: Some(millis(authorizer.timeout_ms)), ..grpc_service(cluster) });
+        let check = message!(CheckSettings { service_override: Some(ServiceOverride::GrpcService(service)) });
+        let config =
+            message!(ExtAuthzPerRoute { r#override: Some(ext_authz_per_route::Override::CheckSettings(check)) });
         filters.insert(GRPC.to_owned(), any(&config));
     }
 }
@@ -115,5 +114,10 @@ fn settings(authorizer: &RouteAuthorizer, cluster: String) -> Struct {
             ("client_headers", Kind::StringValue(client_headers.join(","))),
         ]);
     }
-    Struct { fields: fields.into_iter().map(|(name, kind)| (name.to_owned(), Value { kind: Some(kind) })).collect() }
+    message!(Struct {
+        fields: fields
+            .into_iter()
+            .map(|(name, kind)| (name.to_owned(), message!(Value { kind: Some(kind) })))
+            .collect(),
+    })
 }

@@ -9,6 +9,7 @@ use weft_proto::envoy::filter::http::rbac::{Rbac as Filter, RbacPerRoute};
 use weft_proto::envoy::filter::network::http_connection_manager::{LocalReplyConfig, ResponseMapper};
 use weft_proto::envoy::rbac::rbac::Action;
 use weft_proto::envoy::rbac::{Policy, Rbac};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::{FilterSettings, Listener, rbac};
@@ -32,35 +33,37 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
 pub(in crate::resources) fn of_host(authorization: &Authorization, form: ListenerForm) -> Option<(String, Any)> {
     let policy = |Denial { name, principal, condition }: &Denial| {
         let principals = rbac::principals(std::slice::from_ref(principal), authorization.own_domains(), form);
-        (name.clone(), Policy { principals, permissions: vec![rbac::permission(condition)], ..Policy::default() })
+        (name.clone(), message!(Policy { principals, permissions: vec![rbac::permission(condition)] }))
     };
     let policies = authorization.denials.iter().map(policy).collect();
-    let rules = Rbac { action: Action::Deny.into(), policies, ..Rbac::default() };
-    (!rules.policies.is_empty()).then(|| (NAME.to_owned(), any(&RbacPerRoute { rbac: Some(filter(Some(rules))) })))
+    let rules = message!(Rbac { action: Action::Deny.into(), policies });
+    (!rules.policies.is_empty())
+        .then(|| (NAME.to_owned(), any(&message!(RbacPerRoute { rbac: Some(filter(Some(rules))) }))))
 }
 
 /// Like [`of_host`], for one rule that denies all requests.
 pub(super) fn for_all(rule: &str) -> (String, Any) {
     let policies = [(rule.to_owned(), rbac::of_any_client(&Expr::Always(true)))].into();
-    let rules = Rbac { action: Action::Deny.into(), policies, ..Rbac::default() };
-    (NAME.to_owned(), any(&RbacPerRoute { rbac: Some(filter(Some(rules))) }))
+    let rules = message!(Rbac { action: Action::Deny.into(), policies });
+    (NAME.to_owned(), any(&message!(RbacPerRoute { rbac: Some(filter(Some(rules))) })))
 }
 
 pub(super) fn filter(shadow_rules: Option<Rbac>) -> Filter {
     // No counter for each rule: a name contains the revision, so every write would add a counter for good.
-    Filter { shadow_rules, shadow_rules_stat_prefix: PREFIX.to_owned(), ..Filter::default() }
+    message!(Filter { shadow_rules, shadow_rules_stat_prefix: PREFIX.to_owned() })
 }
 
 /// Adds the header to the replies of the filter that decides.
 pub(super) fn in_replies() -> LocalReplyConfig {
-    let set = |value: String| HeaderValueOption {
-        header: Some(HeaderValue { key: RULE_HEADER.to_owned(), value, ..HeaderValue::default() }),
-        append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
-        ..HeaderValueOption::default()
+    let set = |value: String| {
+        message!(HeaderValueOption {
+            header: Some(message!(HeaderValue { key: RULE_HEADER.to_owned(), value })),
+            append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
+        })
     };
     let named = format!("%DYNAMIC_METADATA({}:{PREFIX}shadow_effective_policy_id)%", rbac::HTTP);
     // Envoy skips a header whose value is empty, so the first value remains if no rule has matched.
     let headers_to_add = vec![set(DEFAULT_RULE.to_owned()), set(named)];
-    let mapper = ResponseMapper { filter: Some(agent_log::is_denied()), headers_to_add, ..ResponseMapper::default() };
-    LocalReplyConfig { mappers: vec![mapper], ..LocalReplyConfig::default() }
+    let mapper = message!(ResponseMapper { filter: Some(agent_log::is_denied()), headers_to_add });
+    message!(LocalReplyConfig { mappers: vec![mapper] })
 }

@@ -8,6 +8,7 @@ use weft_mesh::settings::Settings;
 use weft_proto::envoy::filter::network::tcp_proxy::tcp_proxy::{ClusterSpecifier, WeightedCluster, weighted_cluster};
 use weft_proto::envoy::filter::network::tcp_proxy::{TcpProxy, UpstreamConnectMode};
 use weft_proto::envoy::kind::{HashPolicy, hash_policy};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::inbound_stat_prefix;
@@ -25,7 +26,11 @@ pub(super) fn inbound(spec: &Inbound, filters: &[ConnectionFilter], settings: &S
     let hashes_source =
         spec.linked.iter().flat_map(|linked| &linked.hash).any(|policy| policy.hashed == Hashed::Connection);
     let hash_policy = (hashes_source && spec.form.hashes_source()).then(source_ip).into_iter().collect();
-    TcpProxy { idle_timeout, hash_policy, ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings)) }
+    message!(TcpProxy {
+        idle_timeout,
+        hash_policy,
+        ..after(filters, proxy(inbound_stat_prefix(spec), spec.cluster(), settings))
+    })
 }
 
 /// The filter of an upstream.
@@ -34,22 +39,20 @@ pub(super) fn outbound(spec: &Outbound, trust_domain: &str, settings: &Settings)
     let mut proxy = proxy(spec.stat_prefix.clone(), cluster, settings);
 
     if !spec.split.is_empty() {
-        let clusters = spec.split.iter().map(|(cluster, weight)| weighted_cluster::ClusterWeight {
-            name: cluster.name(trust_domain),
-            weight: *weight,
-            ..Default::default()
+        let clusters = spec.split.iter().map(|(cluster, weight)| {
+            message!(weighted_cluster::ClusterWeight { name: cluster.name(trust_domain), weight: *weight })
         });
-        let split = WeightedCluster { clusters: clusters.collect() };
+        let split = message!(WeightedCluster { clusters: clusters.collect() });
         proxy.cluster_specifier = Some(ClusterSpecifier::WeightedClusters(split));
     }
 
     let idle_timeout = spec.raised.idle_ms.map(millis);
-    any(&TcpProxy {
+    any(&message!(TcpProxy {
         idle_timeout,
         max_connect_attempts: settings.retries_connects.then(|| uint(CONNECT_ATTEMPTS)),
         hash_policy: spec.hashes_source.then(source_ip).into_iter().collect(),
         ..after(&spec.connection_filters, proxy)
-    })
+    }))
 }
 
 /// The TCP proxy filter that splits connections among several upstreams, `legs`, by weight. The `first` upstream
@@ -63,7 +66,7 @@ pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domai
             // The product of a weight and a share may not fit into Envoy's field.
             let scaled = (u64::from(*weight) * u64::from(share) * u64::from(SHARES)).div_ceil(total.max(1));
             let weight = u32::try_from(scaled).unwrap_or(u32::MAX);
-            weighted_cluster::ClusterWeight { name, weight, metadata_match: None }
+            message!(weighted_cluster::ClusterWeight { name, weight, metadata_match: None })
         };
 
         // An upstream with backends divides its weight among them.
@@ -75,12 +78,12 @@ pub(super) fn split(first: &Outbound, legs: &[(Arc<Outbound>, u32)], trust_domai
     }
 
     let raised = legs.iter().fold(first.raised, |highest, (leg, _)| highest.max_with(leg.raised));
-    any(&TcpProxy {
-        cluster_specifier: Some(ClusterSpecifier::WeightedClusters(WeightedCluster { clusters })),
+    any(&message!(TcpProxy {
+        cluster_specifier: Some(ClusterSpecifier::WeightedClusters(message!(WeightedCluster { clusters }))),
         idle_timeout: raised.idle_ms.map(millis),
         hash_policy: legs.iter().any(|(leg, _)| leg.hashes_source).then(source_ip).into_iter().collect(),
         ..after(&first.connection_filters, proxy(first.stat_prefix.clone(), String::new(), settings))
-    })
+    }))
 }
 
 /// The filter for connections to an address that the application has called, through this cluster.
@@ -95,18 +98,19 @@ fn after(filters: &[ConnectionFilter], proxy: TcpProxy) -> TcpProxy {
         return proxy;
     }
     let upstream_connect_mode = UpstreamConnectMode::OnDownstreamData.into();
-    TcpProxy { upstream_connect_mode, max_early_data_bytes: Some(uint(EARLY_BYTES_MAX)), ..proxy }
+    message!(TcpProxy { upstream_connect_mode, max_early_data_bytes: Some(uint(EARLY_BYTES_MAX)), ..proxy })
 }
 
 fn source_ip() -> HashPolicy {
-    HashPolicy { policy_specifier: Some(hash_policy::PolicySpecifier::SourceIp(hash_policy::SourceIp {})) }
+    message!(HashPolicy {
+        policy_specifier: Some(hash_policy::PolicySpecifier::SourceIp(hash_policy::SourceIp::default())),
+    })
 }
 
 pub(super) fn proxy(stat_prefix: String, cluster: String, settings: &Settings) -> TcpProxy {
-    TcpProxy {
+    message!(TcpProxy {
         stat_prefix,
         cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
         access_log: access_log::of_filter(settings.access_log.as_ref()),
-        ..TcpProxy::default()
-    }
+    })
 }

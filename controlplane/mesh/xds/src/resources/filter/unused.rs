@@ -13,6 +13,7 @@ use weft_names::spiffe;
 use weft_proto::envoy::matcher::string_matcher::MatchPattern;
 use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::envoy::route::{FilterConfig, HeaderMatcher, Route, VirtualHost};
+use weft_proto::message;
 use weft_proto::{Any, any};
 
 use super::{
@@ -87,10 +88,15 @@ fn without_upgrades(route: Route) -> Route {
 
 /// Narrows a route to the requests that are neither gRPC nor Connect RPC, which Envoy counts like gRPC.
 fn without_grpc(route: Route) -> Route {
-    let other_type = |prefix: &str| HeaderMatcher {
-        invert_match: true,
-        treat_missing_header_as_empty: true,
-        ..header("content-type", HeaderMatchSpecifier::StringMatch(pattern(MatchPattern::Prefix(prefix.to_owned()))))
+    let other_type = |prefix: &str| {
+        message!(HeaderMatcher {
+            invert_match: true,
+            treat_missing_header_as_empty: true,
+            ..header(
+                "content-type",
+                HeaderMatchSpecifier::StringMatch(pattern(MatchPattern::Prefix(prefix.to_owned())))
+            )
+        })
     };
     let conditions = vec![
         other_type("application/grpc"),
@@ -115,5 +121,5 @@ fn narrowed(mut route: Route, conditions: Vec<HeaderMatcher>, unused: &[&str]) -
 }
 
 fn disabled(name: &str) -> (String, Any) {
-    (name.to_owned(), any(&FilterConfig { disabled: true, ..FilterConfig::default() }))
+    (name.to_owned(), any(&message!(FilterConfig { disabled: true })))
 }

@@ -10,6 +10,7 @@ use weft_proto::envoy::extension::match_action::SkipFilter;
 use weft_proto::envoy::extension::matching::ExtensionWithMatcher;
 use weft_proto::envoy::filter::http::lua::Lua;
 use weft_proto::envoy::matcher::HttpRequestHeaderMatchInput;
+use weft_proto::message;
 use weft_proto::xds::r#type::matcher::v3::matcher::matcher_list::predicate::{
     MatchType, SinglePredicate, single_predicate,
 };
@@ -32,32 +33,37 @@ pub(super) fn config(listener: &Listener<'_>) -> Option<FilterSettings> {
     };
     form.has_websocket_filter().then(|| {
         let script = Specifier::InlineString(include_str!("websocket.lua").to_owned());
-        let code = DataSource { specifier: Some(script), ..DataSource::default() };
-        let lua = any(&Lua { default_source_code: Some(code), stat_prefix: "websocket".to_owned(), ..Lua::default() });
-        FilterSettings::Fixed(any(&ExtensionWithMatcher {
-            xds_matcher: Some(skip(Predicate { match_type: Some(MatchType::NotMatcher(Box::new(is_upgrade()))) })),
-            extension_config: Some(TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(lua) }),
-            ..ExtensionWithMatcher::default()
-        }))
+        let code = message!(DataSource { specifier: Some(script) });
+        let lua = any(&message!(Lua { default_source_code: Some(code), stat_prefix: "websocket".to_owned() }));
+        FilterSettings::Fixed(any(&message!(ExtensionWithMatcher {
+            xds_matcher: Some(skip(message!(Predicate {
+                match_type: Some(MatchType::NotMatcher(Box::new(is_upgrade()))),
+            }))),
+            extension_config: Some(message!(TypedExtensionConfig { name: NAME.to_owned(), typed_config: Some(lua) })),
+        })))
     })
 }
 
 /// Matches the requests that open a WebSocket.
 pub(super) fn is_upgrade() -> Predicate {
-    let value = StringMatcher { match_pattern: Some(MatchPattern::Exact("websocket".to_owned())), ignore_case: true };
-    let header = SinglePredicate {
-        input: Some(extension("upgrade", &HttpRequestHeaderMatchInput { header_name: "upgrade".to_owned() })),
+    let value =
+        message!(StringMatcher { match_pattern: Some(MatchPattern::Exact("websocket".to_owned())), ignore_case: true });
+    let header = message!(SinglePredicate {
+        input: Some(extension("upgrade", &message!(HttpRequestHeaderMatchInput { header_name: "upgrade".to_owned() }))),
         matcher: Some(single_predicate::Matcher::ValueMatch(value)),
-    };
-    Predicate { match_type: Some(MatchType::SinglePredicate(header)) }
+    });
+    message!(Predicate { match_type: Some(MatchType::SinglePredicate(header)) })
 }
 
 /// Makes the matching requests skip a filter.
 pub(super) fn skip(requests: Predicate) -> Matcher {
-    let skip = Some(on_match::OnMatch::Action(extension("skip", &SkipFilter {})));
-    let matchers = vec![FieldMatcher {
+    let skip = Some(on_match::OnMatch::Action(extension("skip", &SkipFilter::default())));
+    let matchers = vec![message!(FieldMatcher {
         predicate: Some(requests),
-        on_match: Some(OnMatch { on_match: skip, ..OnMatch::default() }),
-    }];
-    Matcher { matcher_type: Some(MatcherType::MatcherList(MatcherList { matchers })), on_no_match: None }
+        on_match: Some(message!(OnMatch { on_match: skip })),
+    })];
+    message!(Matcher {
+        matcher_type: Some(MatcherType::MatcherList(message!(MatcherList { matchers }))),
+        on_no_match: None,
+    })
 }

@@ -7,6 +7,7 @@ use weft_proto::any;
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::filter::listener::proxy_protocol::ProxyProtocol;
 use weft_proto::envoy::listener::{Filter, FilterChain, FilterChainMatch, Listener, ListenerFilter, listener_filter};
+use weft_proto::message;
 
 use super::source_ranges;
 use crate::resources::common::{bind_address, marked};
@@ -44,7 +45,7 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
 
     let has_server_names = spec.chains.iter().any(|chain| !chain.server_names.is_empty());
     let marks_optional_header = spec.proxy_header == ProxyHeader::Optional && spec.form == ListenerForm::BuiltInProxy;
-    resources.push(Resource::of(&Listener {
+    resources.push(Resource::of(&message!(Listener {
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Outbound.into(),
@@ -53,19 +54,17 @@ pub(super) fn listener(spec: &EdgeListener, trust_domain: &str, settings: &Setti
         filter_chains,
         tcp_keepalive: client_keepalive(&spec.bind, settings),
         access_log: access_log::of_listener(settings.access_log.as_ref()),
-        ..Listener::default()
-    }));
+    })));
     resources
 }
 
 fn filter_chain(chain: &EdgeChain, filters: Vec<Filter>) -> FilterChain {
-    FilterChain {
+    message!(FilterChain {
         filter_chain_match: (!chain.server_names.is_empty())
-            .then(|| FilterChainMatch { server_names: chain.server_names.clone(), ..FilterChainMatch::default() }),
+            .then(|| message!(FilterChainMatch { server_names: chain.server_names.clone() })),
         filters,
         transport_socket: chain.tls.as_ref().map(|spec| tls::edge(spec, matches!(chain.traffic, EdgeTraffic::Http(_)))),
-        ..FilterChain::default()
-    }
+    })
 }
 
 pub(super) fn filters(traffic: &EdgeTraffic, trust_domain: &str, settings: &Settings) -> Vec<Filter> {
@@ -82,10 +81,11 @@ fn proxy_protocol(spec: &EdgeListener) -> Option<ListenerFilter> {
     if is_optional && spec.form == ListenerForm::BuiltInProxy {
         return None;
     }
-    let config = ProxyProtocol { allow_requests_without_proxy_protocol: is_optional, ..ProxyProtocol::default() };
-    (spec.proxy_header != ProxyHeader::Absent).then(|| ListenerFilter {
-        name: "envoy.filters.listener.proxy_protocol".to_owned(),
-        config_type: Some(listener_filter::ConfigType::TypedConfig(any(&config))),
-        ..ListenerFilter::default()
+    let config = message!(ProxyProtocol { allow_requests_without_proxy_protocol: is_optional });
+    (spec.proxy_header != ProxyHeader::Absent).then(|| {
+        message!(ListenerFilter {
+            name: "envoy.filters.listener.proxy_protocol".to_owned(),
+            config_type: Some(listener_filter::ConfigType::TypedConfig(any(&config))),
+        })
     })
 }

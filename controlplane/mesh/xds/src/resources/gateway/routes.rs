@@ -11,6 +11,7 @@ use weft_mesh::plan::{self, EdgeRoutes, RouteGroup, SharedHost};
 use weft_mesh::routing::Action;
 use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::{Route, RouteConfiguration, VirtualHost};
+use weft_proto::message;
 
 use crate::resources::agent_log;
 use crate::resources::filter::{body_limit, client_limits, grpc_web, jwt_authn, ratelimit, rbac, route_authorizer};
@@ -34,7 +35,7 @@ struct Cache {
 
 impl EncodedHosts {
     pub(in crate::resources) fn table(&self, table: &EdgeRoutes, trust_domain: &str) -> Resource {
-        let name = Resource::of(&RouteConfiguration { name: table.name.clone(), ..RouteConfiguration::default() });
+        let name = Resource::of(&message!(RouteConfiguration { name: table.name.clone() }));
         let mut rest: Vec<_> = table.hosts.iter().map(|host| self.0.lock().get(host, trust_domain)).collect();
 
         // Clients outside the mesh do not learn the names of its services and rules.
@@ -42,14 +43,13 @@ impl EncodedHosts {
         if table.hosts.iter().any(|SharedHost(host)| host.redelivers) {
             response_headers_to_remove.extend(crate::resources::marks::removed());
         }
-        rest.push(Arc::new(Resource::of(&RouteConfiguration {
+        rest.push(Arc::new(Resource::of(&message!(RouteConfiguration {
             // A load balancer in front of the gateway may have another port than the listener.
             ignore_port_in_host_matching: true,
             // Envoy removes these from all requests, because the listeners count no address as internal.
             internal_only_headers: table.reserved_headers.iter().cloned().collect(),
             response_headers_to_remove,
-            ..RouteConfiguration::default()
-        })));
+        }))));
         name.merged(&rest)
     }
 
@@ -70,19 +70,19 @@ impl Cache {
         }
         let (_, encoded) = self.hosts.entry(Arc::as_ptr(host).addr()).or_insert_with(|| {
             self.encoded += 1;
-            let table =
-                RouteConfiguration { virtual_hosts: vec![virtual_host(host, trust_domain)], ..Default::default() };
+            let table = message!(RouteConfiguration { virtual_hosts: vec![virtual_host(host, trust_domain)] });
             (Arc::downgrade(host), Arc::new(Resource::of(&table)))
         });
         Arc::clone(encoded)
     }
 }
 
+#[expect(deprecated, reason = "all supported Envoys and older built-in proxies read rate limits from these fields")]
 fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
     let mut earlier = EarlierShares::default();
     let routes = host.groups.iter().flat_map(|group| of_group(host, group, &mut earlier, trust_domain)).collect();
 
-    VirtualHost {
+    message!(VirtualHost {
         name: host.name.clone(),
         domains: host.domains.iter().cloned().chain(host.absolute_domains()).collect(),
         routes,
@@ -91,8 +91,7 @@ fn virtual_host(host: &plan::VirtualHost, trust_domain: &str) -> VirtualHost {
         response_headers_to_add: action::added(&host.response_headers),
         response_headers_to_remove: host.response_headers.remove.clone(),
         rate_limits: host.has_shared_limit.then(ratelimit::of_route).into_iter().collect(),
-        ..VirtualHost::default()
-    }
+    })
 }
 
 /// The Envoy routes of a group, each with the filter settings for its JWTs, address lists, policy, body limit and gRPC-Web.

@@ -9,6 +9,7 @@ use weft_proto::envoy::filter::network::http_connection_manager::HttpFilter;
 use weft_proto::envoy::filter::network::http_connection_manager::http_filter::ConfigType;
 use weft_proto::envoy::filter::{http, network};
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch};
+use weft_proto::message;
 
 use crate::resources::address_lists::AddressLists;
 use crate::resources::common::ads;
@@ -27,21 +28,19 @@ pub(super) fn of_requests(
     if sources.is_open() {
         return None;
     }
-    let config =
-        any(&http::rbac::Rbac { rules: Some(rbac::of_sources(sources, spec.client_address)), ..Default::default() });
+    let config = any(&message!(http::rbac::Rbac { rules: Some(rbac::of_sources(sources, spec.client_address)) }));
     if spec.form == ListenerForm::BuiltInProxy {
-        return Some(HttpFilter {
+        return Some(message!(HttpFilter {
             name: NAME.to_owned(),
             config_type: Some(ConfigType::TypedConfig(config)),
-            ..Default::default()
-        });
+        }));
     }
 
     let name = format!("{NAME}:{chain}");
     let type_urls = vec![config.type_url.clone()];
-    let source = ExtensionConfigSource { config_source: Some(ads()), type_urls, ..Default::default() };
-    resources.push(Resource::of(&TypedExtensionConfig { name: name.clone(), typed_config: Some(config) }));
-    Some(HttpFilter { name, config_type: Some(ConfigType::ConfigDiscovery(source)), ..Default::default() })
+    let source = message!(ExtensionConfigSource { config_source: Some(ads()), type_urls });
+    resources.push(Resource::of(&message!(TypedExtensionConfig { name: name.clone(), typed_config: Some(config) })));
+    Some(message!(HttpFilter { name, config_type: Some(ConfigType::ConfigDiscovery(source)) }))
 }
 
 /// The chains that take the place of one that forwards connections.
@@ -62,7 +61,7 @@ pub(super) fn of_connections(
         ..ClientAddress::default()
     };
     let Some(AddressLists { client, direct }) = AddressLists::of(sources, address) else {
-        return vec![FilterChain { filters: Vec::new(), ..chain }];
+        return vec![message!(FilterChain { filters: Vec::new(), ..chain })];
     };
     let is_open = [&client, &direct].iter().all(|ranges| ranges.allowed.is_empty() && ranges.denied.is_empty());
     if is_open || chain.filters.is_empty() {
@@ -71,18 +70,17 @@ pub(super) fn of_connections(
 
     if listener.form == ListenerForm::BuiltInProxy {
         let rules = Some(rbac::of_sources(sources, address));
-        let config = network::rbac::Rbac { stat_prefix: "source_ranges".to_owned(), rules, ..Default::default() };
+        let config = message!(network::rbac::Rbac { stat_prefix: "source_ranges".to_owned(), rules });
         chain.filters.insert(0, filter::network(rbac::NETWORK, any(&config)));
         return vec![chain];
     }
 
     let matching = |direct_source_prefix_ranges, source_prefix_ranges| {
-        Some(FilterChainMatch { direct_source_prefix_ranges, source_prefix_ranges, ..by_name.clone() })
+        Some(message!(FilterChainMatch { direct_source_prefix_ranges, source_prefix_ranges, ..by_name.clone() }))
     };
-    let closing =
-        |direct, client| FilterChain { filter_chain_match: matching(direct, client), ..FilterChain::default() };
+    let closing = |direct, client| message!(FilterChain { filter_chain_match: matching(direct, client) });
     let mut chains =
-        vec![FilterChain { filter_chain_match: matching(direct.allowed.clone(), client.allowed), ..chain }];
+        vec![message!(FilterChain { filter_chain_match: matching(direct.allowed.clone(), client.allowed), ..chain })];
     if !direct.denied.is_empty() {
         chains.push(closing(direct.denied, Vec::new()));
     }

@@ -10,6 +10,7 @@ use weft_proto::envoy::cluster::cluster::{ClusterDiscoveryType, DiscoveryType, D
 use weft_proto::envoy::cluster::{Cluster, UpstreamConnectionOptions};
 use weft_proto::envoy::core::TrafficDirection;
 use weft_proto::envoy::listener::{FilterChain, FilterChainMatch, Listener};
+use weft_proto::message;
 use weft_state::StateView;
 
 use crate::resources::cluster::{
@@ -40,11 +41,11 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         notices.extend(authorization.revoked.memory_notice(inbound));
 
         let server_names = accepted_names(&linked.server_name, authorization.own_domains());
-        let mut chain = FilterChain {
-            filter_chain_match: Some(FilterChainMatch { server_names, ..FilterChainMatch::default() }),
+        let mut chain = message!(FilterChain {
+            filter_chain_match: Some(message!(FilterChainMatch { server_names })),
             metadata: linked.outside.as_deref().map(transparent::metadata),
             ..inbound_chain(&linked.cluster, inbound, authorization, &settings)
-        };
+        });
         if linked.is_for_peer {
             // `cut` is the log index of the last command to close the service's connections. A new chain name closes
             // them.
@@ -57,7 +58,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         chains.push(chain);
     }
 
-    let listener = Listener {
+    let listener = message!(Listener {
         name: spec.name.clone(),
         address: Some(bind_address(&spec.bind)),
         traffic_direction: TrafficDirection::Inbound.into(),
@@ -67,8 +68,7 @@ pub(super) fn listener(mesh: &Mesh, view: &StateView<'_>, spec: &TerminatingList
         // A chain without filters closes its connections. With it, a gateway without services passes its health check.
         default_filter_chain: Some(FilterChain::default()),
         access_log: inbound_logs(spec.chains.iter().any(|chain| chain.form.reports()), &settings),
-        ..Listener::default()
-    };
+    });
     Built { notices, ..Built::of(resources.into_iter().chain([Resource::of(&listener)])) }
 }
 
@@ -99,7 +99,7 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
     let limits = Limits { max_connections: spec.max_connections, ..Limits::default() };
     let pool = ConnectionPool { idle_ms: Some(IDLE_MS), ..ConnectionPool::default() };
 
-    let mut cluster = Cluster {
+    let mut cluster = message!(Cluster {
         name: name.clone(),
         alt_stat_name: format!("{name}."),
         connect_timeout: Some(millis(spec.connect_timeout_ms)),
@@ -108,21 +108,19 @@ pub(super) fn cluster(view: &StateView<'_>, spec: &LinkedCluster, trust_domain: 
         metadata: with_policy(None, spec.resilience.as_ref()),
         circuit_breakers: Some(circuit_breakers(&limits, RetryBudget::default())),
         outlier_detection: Some(outlier_detection(&weft_mesh::plan::OutlierDetection::default())),
-        upstream_connection_options: Some(UpstreamConnectionOptions {
+        upstream_connection_options: Some(message!(UpstreamConnectionOptions {
             tcp_keepalive: Some(keepalive(&pool)),
-            ..UpstreamConnectionOptions::default()
-        }),
+        })),
         typed_extension_protocol_options: protocol_options(spec.protocol, spec.keeps_header_case, &pool),
         transport_socket: spec.tls.as_ref().map(|origination| {
             tls::origination(origination, spec.protocol, &server_names(spec, &origination.server_name, &endpoints))
         }),
-        ..Cluster::default()
-    };
+    });
 
     // EDS carries only IP addresses, so a cluster with host names contains its endpoints.
     let assignment = if endpoints.names.is_empty() {
         cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into()));
-        cluster.eds_cluster_config = Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() });
+        cluster.eds_cluster_config = Some(message!(EdsClusterConfig { eds_config: Some(ads()) }));
         Some(endpoint::assignment(&spec.id, &name, &endpoints))
     } else {
         cluster.cluster_discovery_type = Some(ClusterDiscoveryType::Type(by_name(spec.dns, &endpoints).into()));

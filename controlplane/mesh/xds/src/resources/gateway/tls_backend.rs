@@ -10,6 +10,7 @@ use weft_mesh::settings::Settings;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::listener::listener::{InternalListenerConfig, ListenerSpecifier};
 use weft_proto::envoy::listener::{FilterChain, Listener};
+use weft_proto::message;
 
 use super::edge::filters;
 use super::terminating::IDLE_MS;
@@ -23,18 +24,14 @@ use crate::set::Resource;
 pub(super) fn resources(spec: &TlsBackendCluster, trust_domain: &str, settings: &Settings) -> [Resource; 2] {
     let of_requests = &spec.cluster;
     let name = spec.cluster.id.name(trust_domain);
-    let listener = Listener {
+    let listener = message!(Listener {
         name: format!("tls_backend:{name}"),
-        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig {})),
-        filter_chains: vec![FilterChain {
-            filters: filters(&spec.traffic, trust_domain, settings),
-            ..FilterChain::default()
-        }],
-        ..Listener::default()
-    };
+        listener_specifier: Some(ListenerSpecifier::InternalListener(InternalListenerConfig::default())),
+        filter_chains: vec![message!(FilterChain { filters: filters(&spec.traffic, trust_domain, settings) })],
+    });
 
     let pool = ConnectionPool { idle_ms: of_requests.pool.idle_ms.or(Some(IDLE_MS)), ..of_requests.pool };
-    let cluster = Cluster {
+    let cluster = message!(Cluster {
         alt_stat_name: format!("{name}."),
         connect_timeout: Some(millis(of_requests.connect_timeout_ms)),
         circuit_breakers: Some(circuit_breakers(&of_requests.limits, of_requests.retry_budget)),
@@ -42,7 +39,6 @@ pub(super) fn resources(spec: &TlsBackendCluster, trust_domain: &str, settings: 
         transport_socket: Some(tls::to_backend(spec)),
         load_assignment: Some(on_demand::internal_endpoint(name.clone(), &listener.name)),
         name,
-        ..Cluster::default()
-    };
+    });
     [Resource::of(&listener), Resource::of(&cluster)]
 }

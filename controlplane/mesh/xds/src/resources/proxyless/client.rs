@@ -18,6 +18,7 @@ use weft_proto::envoy::filter::http::fault::HttpFault;
 use weft_proto::envoy::listener::{ApiListener, Listener};
 use weft_proto::envoy::route::NonForwardingAction;
 use weft_proto::envoy::route::route::Action;
+use weft_proto::message;
 
 use super::{manager, mutual_tls};
 use crate::resources::common::{ads, boolean, exact, uint};
@@ -27,11 +28,10 @@ use crate::set::Resource;
 
 pub(super) fn listener(name: &str) -> Resource {
     let api_listener = Some(manager(name, [(fault::NAME, any(&HttpFault::default()))]));
-    Resource::of(&Listener {
+    Resource::of(&message!(Listener {
         name: name.to_owned(),
-        api_listener: Some(ApiListener { api_listener }),
-        ..Listener::default()
-    })
+        api_listener: Some(message!(ApiListener { api_listener })),
+    }))
 }
 
 pub(super) fn routes(table: &RouteTable, domain: &str) -> Resource {
@@ -43,7 +43,7 @@ pub(super) fn routes(table: &RouteTable, domain: &str) -> Resource {
         }
         // grpc-java rejects a table with a direct response (gRFC A36).
         if matches!(route.action, Some(Action::DirectResponse(_))) {
-            route.action = Some(Action::NonForwardingAction(NonForwardingAction {}));
+            route.action = Some(Action::NonForwardingAction(NonForwardingAction::default()));
         }
     }
     Resource::of(&routes)
@@ -64,14 +64,16 @@ fn panic_name(id: &ClusterId, domain: &str) -> String {
 pub(super) fn clusters(spec: &plan::Cluster, domains: Domains<'_>) -> Vec<Resource> {
     let domain = domains.current;
     let ejecting = cluster(spec, domains);
-    let panic = Cluster { name: panic_name(&spec.id, domain), outlier_detection: None, ..ejecting.clone() };
+    let panic = message!(Cluster { name: panic_name(&spec.id, domain), outlier_detection: None, ..ejecting.clone() });
     // grpc-go takes the load balancing from the aggregate.
-    let aggregate = (!spec.id.is_member).then(|| Cluster {
-        name: aggregate_name(&spec.id, domain),
-        cluster_discovery_type: Some(members(std::slice::from_ref(&spec.id), domain)),
-        eds_cluster_config: None,
-        circuit_breakers: None,
-        ..panic.clone()
+    let aggregate = (!spec.id.is_member).then(|| {
+        message!(Cluster {
+            name: aggregate_name(&spec.id, domain),
+            cluster_discovery_type: Some(members(std::slice::from_ref(&spec.id), domain)),
+            eds_cluster_config: None,
+            circuit_breakers: None,
+            ..panic.clone()
+        })
     });
     [ejecting, panic].iter().chain(&aggregate).map(Resource::of).collect()
 }
@@ -97,17 +99,16 @@ fn cluster(spec: &plan::Cluster, domains: Domains<'_>) -> Cluster {
     let domain = domains.current;
     let (lb_policy, lb_config) = balancer(spec.balance);
     let sni = server_name::for_tls(&spec.id.target.sni(domain));
-    Cluster {
+    message!(Cluster {
         name: spec.id.name(domain),
         cluster_discovery_type: Some(ClusterDiscoveryType::Type(DiscoveryType::Eds.into())),
-        eds_cluster_config: Some(EdsClusterConfig { eds_config: Some(ads()), ..EdsClusterConfig::default() }),
+        eds_cluster_config: Some(message!(EdsClusterConfig { eds_config: Some(ads()) })),
         lb_policy: lb_policy.into(),
         lb_config,
         circuit_breakers: Some(cluster::circuit_breakers(&spec.limits, spec.retry_budget)),
         outlier_detection: outlier_detection(&spec.outliers),
         transport_socket: (!spec.id.target.is_plain()).then(|| verifying(std::slice::from_ref(&spec.id), sni, domains)),
-        ..Cluster::default()
-    }
+    })
 }
 
 /// `None` if no endpoint may be ejected: gRPC's C core ejects the first one whatever the limit is.
@@ -121,22 +122,21 @@ fn outlier_detection(spec: &plan::OutlierDetection) -> Option<OutlierDetection> 
 pub(super) fn aggregate(spec: &AggregateCluster, balance: Balance, domains: Domains<'_>) -> Resource {
     let domain = domains.current;
     let (lb_policy, lb_config) = balancer(balance);
-    Resource::of(&Cluster {
+    Resource::of(&message!(Cluster {
         name: aggregate_name(&spec.id, domain),
         cluster_discovery_type: Some(members(&spec.members, domain)),
         lb_policy: lb_policy.into(),
         lb_config,
         // A library that takes the TLS settings from here, and not from the members, must not call without TLS.
         transport_socket: Some(verifying(&spec.members, String::new(), domains)),
-        ..Cluster::default()
-    })
+    }))
 }
 
 /// Mutual TLS to a server with the identity of one of these clusters.
 fn verifying(clusters: &[ClusterId], sni: String, domains: Domains<'_>) -> TransportSocket {
     let identities = clusters.iter().flat_map(|cluster| tls::identities(&cluster.target, domains));
     let common_tls_context = Some(mutual_tls(identities.map(|id| exact(&id)).collect()));
-    tls::socket(any(&UpstreamTlsContext { common_tls_context, sni, ..UpstreamTlsContext::default() }))
+    tls::socket(any(&message!(UpstreamTlsContext { common_tls_context, sni })))
 }
 
 /// Divides the endpoints of one priority into localities.
@@ -153,10 +153,8 @@ pub(super) fn endpoints(id: &ClusterId, domain: &str, planned: &Endpoints, local
     // gRPC never calls an unhealthy endpoint. So only the panic cluster, which follows all failover targets, has a last resort.
     let preferred = if id.is_member && planned.is_last_resort { Vec::new() } else { endpoints.clone() };
     // grpc-go confuses the members of an aggregate that share a resource.
-    let assignments =
-        [(cluster_name, preferred), (panic_name(id, domain), endpoints)].map(|(cluster_name, endpoints)| {
-            Resource::of(&ClusterLoadAssignment { cluster_name, endpoints, ..Default::default() })
-        });
+    let assignments = [(cluster_name, preferred), (panic_name(id, domain), endpoints)]
+        .map(|(cluster_name, endpoints)| Resource::of(&message!(ClusterLoadAssignment { cluster_name, endpoints })));
 
     let skipped = planned.names.iter().map(|named| {
         let reason = format!("gRPC without a sidecar does not call {}: register an IP address", named.host);
@@ -168,8 +166,9 @@ pub(super) fn endpoints(id: &ClusterId, domain: &str, planned: &Endpoints, local
 /// The endpoints of the cluster `name`, with only this address.
 #[must_use]
 pub fn only_endpoint(name: &str, address: SocketAddr) -> Resource {
-    let all = endpoint::single(name, address);
-    Resource::of(&ClusterLoadAssignment { endpoints: all.endpoints.into_iter().flat_map(by_weight).collect(), ..all })
+    let mut all = endpoint::single(name, address);
+    all.endpoints = all.endpoints.into_iter().flat_map(by_weight).collect();
+    Resource::of(&all)
 }
 
 /// gRPC's round robin obeys only the weights of localities. So the endpoints with equal weights form a locality.
@@ -182,12 +181,13 @@ pub(super) fn by_weight(group: LocalityLbEndpoints) -> Vec<LocalityLbEndpoints> 
         *sum = sum.saturating_add(weight);
         members.push(endpoint);
     }
-    let of_weight = |(weight, (sum, lb_endpoints)): (u32, (u32, Vec<_>))| LocalityLbEndpoints {
-        locality: Some(Locality { sub_zone: format!("priority-{priority}-weight-{weight}"), ..Locality::default() }),
-        load_balancing_weight: Some(uint(sum)),
-        lb_endpoints,
-        priority,
-        ..LocalityLbEndpoints::default()
+    let of_weight = |(weight, (sum, lb_endpoints)): (u32, (u32, Vec<_>))| {
+        message!(LocalityLbEndpoints {
+            locality: Some(message!(Locality { sub_zone: format!("priority-{priority}-weight-{weight}") })),
+            load_balancing_weight: Some(uint(sum)),
+            lb_endpoints,
+            priority,
+        })
     };
     localities.into_iter().map(of_weight).collect()
 }
@@ -195,6 +195,6 @@ pub(super) fn by_weight(group: LocalityLbEndpoints) -> Vec<LocalityLbEndpoints> 
 /// In a ring, some libraries multiply the weights of an endpoint and its locality (gRFC A42), and others their shares (gRFC
 /// A113). With one locality, both give the weights of the endpoints.
 pub(super) fn in_ring(group: LocalityLbEndpoints) -> Vec<LocalityLbEndpoints> {
-    let locality = Some(Locality { sub_zone: format!("priority-{}", group.priority), ..Locality::default() });
-    vec![LocalityLbEndpoints { locality, load_balancing_weight: Some(uint(1)), ..group }]
+    let locality = Some(message!(Locality { sub_zone: format!("priority-{}", group.priority) }));
+    vec![message!(LocalityLbEndpoints { locality, load_balancing_weight: Some(uint(1)), ..group })]
 }

@@ -18,6 +18,7 @@ use weft_proto::envoy::filter::network::http_connection_manager::{
     HttpConnectionManager, HttpFilter, Rds, http_filter,
 };
 use weft_proto::envoy::matcher::StringMatcher;
+use weft_proto::message;
 use weft_proto::{Any, any};
 use weft_state::StateView;
 
@@ -49,32 +50,26 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, part: &ProxylessPart, dom
 
 /// An HTTP connection manager with these filters before the router.
 fn manager(routes: &str, filters: impl IntoIterator<Item = (&'static str, Any)>) -> Any {
-    let filter = |(name, config): (&str, Any)| HttpFilter {
-        name: name.to_owned(),
-        config_type: Some(http_filter::ConfigType::TypedConfig(config)),
-        ..HttpFilter::default()
+    let filter = |(name, config): (&str, Any)| {
+        message!(HttpFilter { name: name.to_owned(), config_type: Some(http_filter::ConfigType::TypedConfig(config)) })
     };
-    let rds = Rds { config_source: Some(ads()), route_config_name: routes.to_owned() };
-    any(&HttpConnectionManager {
+    let rds = message!(Rds { config_source: Some(ads()), route_config_name: routes.to_owned() });
+    any(&message!(HttpConnectionManager {
         route_specifier: Some(RouteSpecifier::Rds(rds)),
         http_filters: filters.into_iter().chain([(router::NAME, any(&Router::default()))]).map(filter).collect(),
-        ..HttpConnectionManager::default()
-    })
+    }))
 }
 
 /// Mutual TLS with the files of the bootstrap. A server must have no `peers`.
 #[expect(deprecated, reason = "gRPC ignores match_typed_subject_alt_names, and would accept any service")]
 fn mutual_tls(peers: Vec<StringMatcher>) -> CommonTlsContext {
-    let files =
-        CertificateProviderPluginInstance { instance_name: CERTIFICATE_PROVIDER.to_owned(), ..Default::default() };
-    let validation = CertificateValidationContext {
+    let files = message!(CertificateProviderPluginInstance { instance_name: CERTIFICATE_PROVIDER.to_owned() });
+    let validation = message!(CertificateValidationContext {
         ca_certificate_provider_instance: Some(files.clone()),
         match_subject_alt_names: peers,
-        ..CertificateValidationContext::default()
-    };
-    CommonTlsContext {
+    });
+    message!(CommonTlsContext {
         tls_certificate_provider_instance: Some(files),
         validation_context_type: Some(ValidationContextType::ValidationContext(validation)),
-        ..CommonTlsContext::default()
-    }
+    })
 }

@@ -15,6 +15,7 @@ use weft_proto::envoy::listener::{Filter, FilterChain, Listener, filter};
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_match::PathSpecifier;
 use weft_proto::envoy::route::{NonForwardingAction, Route, RouteConfiguration, RouteMatch, VirtualHost};
+use weft_proto::message;
 use weft_state::StateView;
 
 use super::{Summary, manager, mutual_tls};
@@ -52,35 +53,34 @@ pub(super) fn build(mesh: &Mesh, view: &StateView<'_>, servers: &[GrpcServer], c
 }
 
 fn listener(address: SocketAddr, routes: &str) -> Resource {
-    let context = DownstreamTlsContext {
+    let context = message!(DownstreamTlsContext {
         common_tls_context: Some(mutual_tls(Vec::new())),
         require_client_certificate: Some(boolean(true)),
-        ..DownstreamTlsContext::default()
-    };
+    });
     let manager = manager(routes, [PRECONDITION, rbac::HTTP].map(|name| (name, rbac::nobody())));
-    let filter = Filter { name: "grpc".to_owned(), config_type: Some(filter::ConfigType::TypedConfig(manager)) };
+    let filter =
+        message!(Filter { name: "grpc".to_owned(), config_type: Some(filter::ConfigType::TypedConfig(manager)) });
     let transport_socket = Some(tls::socket(any(&context)));
-    Resource::of(&Listener {
+    Resource::of(&message!(Listener {
         name: server_name(address),
         address: Some(ip_address(address.ip(), address.port())),
-        filter_chains: vec![FilterChain { filters: vec![filter], transport_socket, ..FilterChain::default() }],
-        ..Listener::default()
-    })
+        filter_chains: vec![message!(FilterChain { filters: vec![filter], transport_socket })],
+    }))
 }
 
 fn routes(server: &GrpcServer, authorization: &Authorization) -> Resource {
-    let all = Route {
-        r#match: Some(RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())), ..Default::default() }),
-        action: Some(Action::NonForwardingAction(NonForwardingAction {})),
-        ..Route::default()
-    };
+    let all = message!(Route {
+        r#match: Some(message!(RouteMatch { path_specifier: Some(PathSpecifier::Prefix("/".to_owned())) })),
+        action: Some(Action::NonForwardingAction(NonForwardingAction::default())),
+    });
     // A sidecar checks in the handshake that the caller is a service of the mesh.
     let precondition = rbac::of_callers(&authorization.callers(Protocol::Grpc), &server.precondition());
     let rules = [
         (PRECONDITION.to_owned(), precondition),
         (rbac::HTTP.to_owned(), rbac::http_rules(authorization, ListenerForm::Proxyless, RevokedSearch::default())),
     ];
-    let host = VirtualHost { typed_per_filter_config: rules.into(), ..route::host("public_listener", vec![all]) };
+    let host =
+        message!(VirtualHost { typed_per_filter_config: rules.into(), ..route::host("public_listener", vec![all]) });
     let name = server_name(server.address);
-    Resource::of(&RouteConfiguration { name, virtual_hosts: vec![host], ..RouteConfiguration::default() })
+    Resource::of(&message!(RouteConfiguration { name, virtual_hosts: vec![host] }))
 }

@@ -7,6 +7,7 @@ use weft_proto::Decode as _;
 use weft_proto::envoy::runtime::Runtime;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 
 use crate::set::{Resource, ResourceSet, ResourceType};
 
@@ -45,7 +46,7 @@ impl Summary {
     pub(super) fn into_resource(self) -> Resource {
         let servers = self.servers.into_iter().map(|(address, version)| (address.to_string(), version));
         let texts = servers.chain([(CUT.to_owned(), self.cut.to_string())]);
-        let fields = texts.map(|(key, text)| (key, Value { kind: Some(Kind::StringValue(text)) })).collect();
-        Resource::of(&Runtime { name: Self::NAME.to_owned(), layer: Some(Struct { fields }) })
+        let fields = texts.map(|(key, text)| (key, message!(Value { kind: Some(Kind::StringValue(text)) }))).collect();
+        Resource::of(&message!(Runtime { name: Self::NAME.to_owned(), layer: Some(message!(Struct { fields })) }))
     }
 }

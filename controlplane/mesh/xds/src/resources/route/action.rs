@@ -26,6 +26,7 @@ use weft_proto::envoy::route::weighted_cluster::{ClusterWeight, RandomValueSpeci
 use weft_proto::envoy::route::{
     DirectResponseAction, HedgePolicy, RedirectAction, RetryPolicy, Route, RouteAction, WeightedCluster,
 };
+use weft_proto::message;
 use weft_resilience::wire::{REDELIVERIES_MAX, retries_key};
 
 use super::draw::Draw;
@@ -98,8 +99,8 @@ pub(in crate::resources) fn routes(spec: &Spec, draw: &Draw, to: &Clusters<'_>) 
     if retry_policy.is_none() && action.hedge_policy.is_none() {
         return vec![whole];
     }
-    let rest_action = Action::Route(RouteAction { hedge_policy: None, retry_policy, ..action.clone() });
-    let rest = Route { action: Some(rest_action), ..whole.clone() };
+    let rest_action = Action::Route(message!(RouteAction { hedge_policy: None, retry_policy, ..action.clone() }));
+    let rest = message!(Route { action: Some(rest_action), ..whole.clone() });
 
     let mut repeatable = whole.clone();
     if let Some(criteria) = &mut repeatable.r#match {
@@ -121,13 +122,13 @@ fn unsent_retries(forward: &Forward, policy: &RetryPolicy, to: &Clusters<'_>) ->
         return None;
     }
 
-    let unsent = RetryPolicy {
+    let unsent = message!(RetryPolicy {
         retry_on: conditions.join(","),
         per_try_timeout: to.default_timeout.for_route(forward, to.protocol).try_ms.map(millis),
         retriable_status_codes: Vec::new(),
         retriable_request_headers: Vec::new(),
         ..policy.clone()
-    };
+    });
     Some(with_redelivery(unsent, forward, to))
 }
 
@@ -144,32 +145,36 @@ fn with_redelivery(policy: RetryPolicy, forward: &Forward, to: &Clusters<'_>) ->
             conditions.push(condition);
         }
     }
-    RetryPolicy {
-        retry_on: conditions.join(","),
+    let retry_on = conditions.join(",");
+
+    message!(RetryPolicy {
+        retry_on,
         retriable_headers: to.marks(forward).into_iter().map(marks::undelivered).collect(),
         host_selection_retry_max_attempts: REDELIVERY_RESELECT_MAX,
         ..policy
-    }
+    })
 }
 
 /// The number and the pauses of the retries of undelivered requests, for a route without a policy.
 fn redeliveries(timeouts: Timeouts) -> RetryPolicy {
     let base_interval = Some(millis(REDELIVERY_PAUSE_MS));
-    RetryPolicy {
+    message!(RetryPolicy {
         retry_on: String::new(),
         num_retries: Some(uint(REDELIVERIES_MAX)),
-        retry_back_off: Some(RetryBackOff { base_interval, max_interval: Some(millis(REDELIVERY_PAUSE_MAX_MS)) }),
+        retry_back_off: Some(message!(RetryBackOff {
+            base_interval,
+            max_interval: Some(millis(REDELIVERY_PAUSE_MAX_MS)),
+        })),
         ..connect_retries(timeouts)
-    }
+    })
 }
 
 /// Converts a route that forwards, redirects or answers requests into one Envoy route.
 fn route(route: &Spec, draw: &Draw, to: &Clusters<'_>) -> Route {
-    let plain =
-        Route { name: route.name.clone(), r#match: Some(criteria::matching(&route.criteria)), ..Route::default() };
+    let plain = message!(Route { name: route.name.clone(), r#match: Some(criteria::matching(&route.criteria)) });
 
     match &route.action {
-        routing::Action::Forward(forward) => Route {
+        routing::Action::Forward(forward) => message!(Route {
             action: Some(Action::Route(forwarding(forward, draw, to))),
             request_headers_to_add: added(&forward.request_headers),
             request_headers_to_remove: forward.request_headers.remove.clone(),
@@ -181,21 +186,24 @@ fn route(route: &Spec, draw: &Draw, to: &Clusters<'_>) -> Route {
                 .map(|settings| (fault::NAME.to_owned(), fault::of_route(settings)))
                 .collect(),
             ..plain
-        },
+        }),
         routing::Action::Redirect(redirect) => {
             let headers = HeaderEdits { set: redirect.headers.clone(), ..HeaderEdits::default() };
             let action = Some(Action::Redirect(self::redirect(redirect)));
-            Route { action, response_headers_to_add: added(&headers), ..plain }
+            message!(Route { action, response_headers_to_add: added(&headers), ..plain })
         }
         routing::Action::Respond(respond) => {
             let body = data_source::Specifier::InlineString(respond.body.clone());
-            let response = DirectResponseAction {
+            let response = message!(DirectResponseAction {
                 status: respond.status,
-                body: (!respond.body.is_empty()).then(|| DataSource { specifier: Some(body), ..DataSource::default() }),
-                ..DirectResponseAction::default()
-            };
+                body: (!respond.body.is_empty()).then(|| message!(DataSource { specifier: Some(body) })),
+            });
             let headers = HeaderEdits { set: respond.headers.clone(), ..HeaderEdits::default() };
-            Route { action: Some(Action::DirectResponse(response)), response_headers_to_add: added(&headers), ..plain }
+            message!(Route {
+                action: Some(Action::DirectResponse(response)),
+                response_headers_to_add: added(&headers),
+                ..plain
+            })
         }
     }
 }
@@ -209,15 +217,15 @@ fn forwarding(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> RouteAction 
     };
     let host = (!forward.host.is_empty()).then(|| HostRewriteSpecifier::HostRewriteLiteral(forward.host.clone()));
 
-    let mirror = |mirror: &Mirror| RequestMirrorPolicy {
-        cluster: (to.name)(&mirror.target),
-        runtime_fraction: Some(RuntimeFractionalPercent {
-            default_value: Some(draw.fraction(mirror.share)),
-            ..RuntimeFractionalPercent::default()
-        }),
-        // The copy has the same host as the request.
-        disable_shadow_host_suffix_append: true,
-        ..RequestMirrorPolicy::default()
+    let mirror = |mirror: &Mirror| {
+        message!(RequestMirrorPolicy {
+            cluster: (to.name)(&mirror.target),
+            runtime_fraction: Some(message!(RuntimeFractionalPercent {
+                default_value: Some(draw.fraction(mirror.share)),
+            })),
+            // The copy has the same host as the request.
+            disable_shadow_host_suffix_append: true,
+        })
     };
 
     let timeouts = to.default_timeout.for_route(forward, to.protocol);
@@ -230,7 +238,7 @@ fn forwarding(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> RouteAction 
     };
     let is_hedged = forward.retries.as_ref().is_some_and(|retries| retries.hedge_ms.is_some());
 
-    RouteAction {
+    message!(RouteAction {
         cluster_specifier: Some(clusters(forward, draw, to)),
         prefix_rewrite,
         regex_rewrite,
@@ -239,15 +247,14 @@ fn forwarding(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> RouteAction 
         idle_timeout: timeouts.idle_ms.map(millis),
         max_stream_duration: deadlines(to.protocol, timeouts.request_ms, to.is_for_built_in_proxy),
         retry_policy,
-        hedge_policy: is_hedged.then(|| HedgePolicy { hedge_on_per_try_timeout: true, ..HedgePolicy::default() }),
+        hedge_policy: is_hedged.then(|| message!(HedgePolicy { hedge_on_per_try_timeout: true })),
         hash_policy: forward.hash.iter().map(|policy| hash_policy(policy, to.is_for_built_in_proxy)).collect(),
         request_mirror_policies: forward.mirrors.iter().map(mirror).collect(),
-        ..RouteAction::default()
-    }
+    })
 }
 
 fn regex_rewrite(pattern: &str, substitution: &str) -> RegexMatchAndSubstitute {
-    RegexMatchAndSubstitute { pattern: Some(regex(pattern)), substitution: substitution.to_owned() }
+    message!(RegexMatchAndSubstitute { pattern: Some(regex(pattern)), substitution: substitution.to_owned() })
 }
 
 fn redirect(redirect: &Redirect) -> RedirectAction {
@@ -258,7 +265,7 @@ fn redirect(redirect: &Redirect) -> RedirectAction {
         308 => RedirectResponseCode::PermanentRedirect,
         _ => RedirectResponseCode::MovedPermanently,
     };
-    RedirectAction {
+    message!(RedirectAction {
         host_redirect: redirect.host.clone(),
         port_redirect: redirect.port.unwrap_or_default().into(),
         response_code: code.into(),
@@ -272,7 +279,7 @@ fn redirect(redirect: &Redirect) -> RedirectAction {
                 PathRewriteSpecifier::RegexRewrite(regex_rewrite(pattern, substitution))
             }
         }),
-    }
+    })
 }
 
 fn clusters(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> ClusterSpecifier {
@@ -290,30 +297,31 @@ fn clusters(forward: &Forward, draw: &Draw, to: &Clusters<'_>) -> ClusterSpecifi
         draw.separate(&mut weights, forward.mirrors.iter().map(|mirror| mirror.share));
     }
 
-    let weight = |(leg, share): (&Leg, u32)| ClusterWeight {
-        name: name(leg),
-        weight: Some(uint(share)),
-        request_headers_to_add: added(&leg.request_headers),
-        request_headers_to_remove: leg.request_headers.remove.clone(),
-        response_headers_to_add: added(&leg.response_headers),
-        response_headers_to_remove: leg.response_headers.remove.clone(),
-        ..ClusterWeight::default()
+    let weight = |(leg, share): (&Leg, u32)| {
+        message!(ClusterWeight {
+            name: name(leg),
+            weight: Some(uint(share)),
+            request_headers_to_add: added(&leg.request_headers),
+            request_headers_to_remove: leg.request_headers.remove.clone(),
+            response_headers_to_add: added(&leg.response_headers),
+            response_headers_to_remove: leg.response_headers.remove.clone(),
+        })
     };
-    ClusterSpecifier::WeightedClusters(WeightedCluster {
+    ClusterSpecifier::WeightedClusters(message!(WeightedCluster {
         clusters: forward.legs.iter().zip(weights).map(weight).collect(),
         random_value_specifier: forward.is_sticky.then(|| RandomValueSpecifier::UseHashPolicy(boolean(true))),
-        ..WeightedCluster::default()
-    })
+    }))
 }
 
 pub(in crate::resources) fn added(edits: &HeaderEdits) -> Vec<HeaderValueOption> {
     let option = |action: HeaderAppendAction| {
-        move |(name, value): &(String, String)| HeaderValueOption {
-            header: Some(HeaderValue { key: name.clone(), value: value.clone(), ..HeaderValue::default() }),
-            append_action: action.into(),
-            // Without this, Envoy keeps the value of the request if the new one is empty, which a caller could forge.
-            keep_empty_value: action == HeaderAppendAction::OverwriteIfExistsOrAdd,
-            ..HeaderValueOption::default()
+        move |(name, value): &(String, String)| {
+            message!(HeaderValueOption {
+                header: Some(message!(HeaderValue { key: name.clone(), value: value.clone() })),
+                append_action: action.into(),
+                // Without this, Envoy keeps the value of the request if the new one is empty, which a caller could forge.
+                keep_empty_value: action == HeaderAppendAction::OverwriteIfExistsOrAdd,
+            })
         }
     };
     let set = edits.set.iter().map(option(HeaderAppendAction::OverwriteIfExistsOrAdd));
@@ -323,23 +331,22 @@ pub(in crate::resources) fn added(edits: &HeaderEdits) -> Vec<HeaderValueOption>
 /// Proxies have the timeout of a try only in a retry policy, so a route with this timeout alone gets one without retries.
 pub(super) fn one_try(timeouts: Timeouts) -> Option<RetryPolicy> {
     let per_try_timeout = Some(millis(timeouts.try_ms?));
-    Some(RetryPolicy { num_retries: Some(uint(0)), per_try_timeout, ..RetryPolicy::default() })
+    Some(message!(RetryPolicy { num_retries: Some(uint(0)), per_try_timeout }))
 }
 
 /// Sends a request to another instance if there is no connection for it.
 fn connect_retries(timeouts: Timeouts) -> RetryPolicy {
-    let predicate = RetryHostPredicate {
+    let predicate = message!(RetryHostPredicate {
         name: "envoy.retry_host_predicates.previous_hosts".to_owned(),
-        config_type: Some(retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate {}))),
-    };
-    RetryPolicy {
+        config_type: Some(retry_host_predicate::ConfigType::TypedConfig(any(&PreviousHostsPredicate::default()))),
+    });
+    message!(RetryPolicy {
         retry_on: "connect-failure".to_owned(),
         num_retries: Some(uint(CONNECT_ATTEMPTS - 1)),
         per_try_timeout: timeouts.try_ms.map(millis),
         retry_host_predicate: vec![predicate],
         host_selection_retry_max_attempts: RESELECT_MAX,
-        ..RetryPolicy::default()
-    }
+    })
 }
 
 fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> RetryPolicy {
@@ -349,36 +356,39 @@ fn retry_policy(retries: &Retries, timeouts: Timeouts, protocol: Protocol) -> Re
         [] => Some(criteria::method(&IDEMPOTENT.map(str::to_owned))),
         methods => Some(criteria::method(methods)),
     };
-    RetryPolicy {
+    message!(RetryPolicy {
         retry_on: retries.on.join(","),
         num_retries: Some(uint(retries.count)),
         per_try_timeout: retries.hedge_ms.or(timeouts.try_ms).map(millis),
-        retry_back_off: retries
-            .back_off
-            .map(|(base, max)| RetryBackOff { base_interval: Some(millis(base)), max_interval: Some(millis(max)) }),
+        retry_back_off: retries.back_off.map(|(base, max)| message!(RetryBackOff {
+            base_interval: Some(millis(base)),
+            max_interval: Some(millis(max)),
+        })),
         retriable_status_codes: retries.status_codes.clone(),
         retriable_request_headers: methods.into_iter().collect(),
         ..connect_retries(timeouts)
-    }
+    })
 }
 
 pub(super) fn hash_policy(policy: &HashPolicy, is_for_built_in_proxy: bool) -> route_action::HashPolicy {
-    let header =
-        |name: &str, regex_rewrite| PolicySpecifier::Header(Header { header_name: name.to_owned(), regex_rewrite });
+    let header = |name: &str, regex_rewrite| {
+        PolicySpecifier::Header(message!(Header { header_name: name.to_owned(), regex_rewrite }))
+    };
     let specifier = match &policy.hashed {
         Hashed::Header(name) => header(name, None),
         Hashed::SourceIp => header("x-forwarded-for", None),
         // Older versions of the built-in proxy reject a rewrite, but skip a header that no request has.
         Hashed::Caller(address) if is_for_built_in_proxy => header(&format!("{CONSTANT_HASH_HEADER}{address}"), None),
         Hashed::Caller(address) => header(":method", Some(regex_rewrite("^.+$", &address.to_ascii_lowercase()))),
-        Hashed::Connection => PolicySpecifier::ConnectionProperties(ConnectionProperties { source_ip: true }),
-        Hashed::Cookie { name, path, ttl_ms } => PolicySpecifier::Cookie(Cookie {
+        Hashed::Connection => PolicySpecifier::ConnectionProperties(message!(ConnectionProperties { source_ip: true })),
+        Hashed::Cookie { name, path, ttl_ms } => PolicySpecifier::Cookie(message!(Cookie {
             name: name.clone(),
             path: path.clone(),
             ttl: ttl_ms.map(millis),
-            ..Cookie::default()
-        }),
-        Hashed::QueryParameter(name) => PolicySpecifier::QueryParameter(QueryParameter { name: name.clone() }),
+        })),
+        Hashed::QueryParameter(name) => {
+            PolicySpecifier::QueryParameter(message!(QueryParameter { name: name.clone() }))
+        }
     };
-    route_action::HashPolicy { terminal: policy.is_terminal, policy_specifier: Some(specifier) }
+    message!(route_action::HashPolicy { terminal: policy.is_terminal, policy_specifier: Some(specifier) })
 }

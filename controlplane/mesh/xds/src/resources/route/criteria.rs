@@ -8,13 +8,14 @@ use weft_proto::envoy::route::header_matcher::HeaderMatchSpecifier;
 use weft_proto::envoy::route::query_parameter_matcher::QueryParameterMatchSpecifier;
 use weft_proto::envoy::route::route_match::{GrpcRouteMatchOptions, PathSpecifier};
 use weft_proto::envoy::route::{CookieMatcher, HeaderMatcher, QueryParameterMatcher, RouteMatch};
+use weft_proto::message;
 
 use crate::resources::common::{boolean, exact, matching as regex_matcher, millionths, regex, string_matcher};
 
 pub(super) fn matching(criteria: &Criteria) -> RouteMatch {
     let Criteria { path, ignore_case, methods, headers, query: parameters, cookies, is_grpc, share } = criteria;
     let methods = (!methods.is_empty()).then(|| method(methods));
-    RouteMatch {
+    message!(RouteMatch {
         path_specifier: Some(match path {
             PathCriterion::Prefix(prefix) => PathSpecifier::Prefix(prefix.clone()),
             PathCriterion::Segments(prefix) => PathSpecifier::PathSeparatedPrefix(prefix.clone()),
@@ -25,13 +26,10 @@ pub(super) fn matching(criteria: &Criteria) -> RouteMatch {
         headers: headers.iter().map(header).chain(methods).collect(),
         query_parameters: parameters.iter().map(query).collect(),
         cookies: cookies.iter().map(cookie).collect(),
-        grpc: is_grpc.then_some(GrpcRouteMatchOptions {}),
-        runtime_fraction: (*share < MILLION).then(|| RuntimeFractionalPercent {
-            default_value: Some(millionths(*share)),
-            ..RuntimeFractionalPercent::default()
-        }),
-        ..RouteMatch::default()
-    }
+        grpc: is_grpc.then_some(GrpcRouteMatchOptions::default()),
+        runtime_fraction: (*share < MILLION)
+            .then(|| message!(RuntimeFractionalPercent { default_value: Some(millionths(*share)) })),
+    })
 }
 
 /// The condition that the method is one of these.
@@ -40,25 +38,25 @@ pub(super) fn method(methods: &[String]) -> HeaderMatcher {
         [one] => exact(one),
         _ => regex_matcher(&methods.join("|")),
     };
-    HeaderMatcher {
+    message!(HeaderMatcher {
         name: ":method".to_owned(),
         header_match_specifier: Some(HeaderMatchSpecifier::StringMatch(text)),
-        ..HeaderMatcher::default()
-    }
+    })
 }
 
 fn header(header: &HeaderCriterion) -> HeaderMatcher {
     let specifier = match &header.matcher {
         Matcher::Present => HeaderMatchSpecifier::PresentMatch(true),
         Matcher::Text(text) => HeaderMatchSpecifier::StringMatch(string_matcher(text)),
-        Matcher::Range { start, end } => HeaderMatchSpecifier::RangeMatch(Int64Range { start: *start, end: *end }),
+        Matcher::Range { start, end } => {
+            HeaderMatchSpecifier::RangeMatch(message!(Int64Range { start: *start, end: *end }))
+        }
     };
-    HeaderMatcher {
+    message!(HeaderMatcher {
         name: header.name.clone(),
         invert_match: header.invert,
         header_match_specifier: Some(specifier),
-        ..HeaderMatcher::default()
-    }
+    })
 }
 
 fn query(parameter: &ValueCriterion) -> QueryParameterMatcher {
@@ -66,12 +64,12 @@ fn query(parameter: &ValueCriterion) -> QueryParameterMatcher {
         Some(text) => QueryParameterMatchSpecifier::StringMatch(string_matcher(text)),
         None => QueryParameterMatchSpecifier::PresentMatch(true),
     };
-    QueryParameterMatcher { name: parameter.name.clone(), query_parameter_match_specifier: Some(specifier) }
+    message!(QueryParameterMatcher { name: parameter.name.clone(), query_parameter_match_specifier: Some(specifier) })
 }
 
 fn cookie(cookie: &ValueCriterion) -> CookieMatcher {
     let matcher = text(&cookie.matcher).map_or_else(|| regex_matcher(".*"), string_matcher);
-    CookieMatcher { name: cookie.name.clone(), string_match: Some(matcher), ..CookieMatcher::default() }
+    message!(CookieMatcher { name: cookie.name.clone(), string_match: Some(matcher) })
 }
 
 /// The text of a condition for a query parameter or cookie; `None`: it only has to exist.

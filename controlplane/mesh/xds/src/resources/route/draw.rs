@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use weft_mesh::routing::{Criteria, MILLION};
 use weft_proto::envoy::kind::FractionalPercent;
 use weft_proto::envoy::kind::fractional_percent::DenominatorType;
+use weft_proto::message;
 
 use crate::resources::common::millionths;
 
@@ -88,7 +89,7 @@ impl Draw {
             let unit = MILLION / modulus;
             let is_closest = !self.other_starts.is_empty() && width >= 10 * modulus;
             if share.is_multiple_of(unit) && (self.is_uniform(modulus) || is_closest) {
-                return FractionalPercent { numerator: share / unit, denominator: denominator.into() };
+                return message!(FractionalPercent { numerator: share / unit, denominator: denominator.into() });
             }
         }
 
@@ -163,6 +164,7 @@ mod tests {
                 DenominatorType::Hundred => 100,
                 DenominatorType::TenThousand => 10_000,
                 DenominatorType::Million => MILLION,
+                other => panic!("{other:?}"),
             };
             let copied = (start..end).filter(|random| random % modulus < fraction.numerator).count();
             assert_eq!(copied, copies, "{share} of {start}..{end}");

@@ -14,6 +14,7 @@ use weft_model::discovery_chain::Target;
 use weft_proto::envoy::route::route::Action;
 use weft_proto::envoy::route::route_action::{ClusterSpecifier, HostRewriteSpecifier, MaxStreamDuration};
 use weft_proto::envoy::route::{Route, RouteAction, RouteConfiguration, VirtualHost};
+use weft_proto::message;
 
 use self::draw::EarlierShares;
 use super::agent_log::RULE_HEADER;
@@ -30,11 +31,10 @@ pub(super) fn inbound(
     http: HttpRules,
     scope: &Scope,
 ) -> Resource {
-    let route = Route {
+    let route = message!(Route {
         r#match: Some(criteria::matching(&Criteria::any())),
         action: Some(Action::Route(inbound_action(inbound))),
-        ..Route::default()
-    };
+    });
     let mut host = host("public_listener", vec![route.clone()]);
     host.typed_per_filter_config
         .insert(rbac::HTTP.to_owned(), rbac::http_rules(authorization, inbound.form, inbound.revoked_search));
@@ -59,20 +59,20 @@ pub(super) fn inbound(
 
     // An application must not say that its own request was undelivered.
     let removes_marks = inbound.is_adaptive || inbound.form.is_marking();
-    Resource::of(&RouteConfiguration {
+    Resource::of(&message!(RouteConfiguration {
         name: name.to_owned(),
         virtual_hosts: vec![host],
         response_headers_to_remove: if removes_marks { marks::removed() } else { Vec::new() },
-        ..Default::default()
-    })
+    }))
 }
 
 /// Forwards the requests of a public listener to its cluster, with the service's timeouts and shared rate limit.
+#[expect(deprecated, reason = "all supported Envoys and older built-in proxies read rate limits from these fields")]
 fn inbound_action(inbound: &Inbound) -> RouteAction {
     let is_for_built_in_proxy = inbound.form == ListenerForm::BuiltInProxy;
     let has_shared_limit =
         inbound.has_rate_limits || inbound.extensions.iter().any(|filter| filter.kind == ExtensionKind::SharedLimit);
-    let mut action = RouteAction {
+    let mut action = message!(RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(inbound.cluster())),
         // No timeout (0) unless the service sets one. The caller's proxy already limits the request, and a default here
         // would end requests for which the caller allows more time.
@@ -80,8 +80,7 @@ fn inbound_action(inbound: &Inbound) -> RouteAction {
         idle_timeout: inbound.limits.idle_ms.map(millis),
         max_stream_duration: deadlines(inbound.protocol, inbound.request_timeout_ms, is_for_built_in_proxy),
         rate_limits: if has_shared_limit { vec![ratelimit::of_route()] } else { Vec::new() },
-        ..RouteAction::default()
-    };
+    });
 
     // A terminating gateway also chooses the instance of the service.
     if let Some(linked) = &inbound.linked {
@@ -98,39 +97,34 @@ fn inbound_action(inbound: &Inbound) -> RouteAction {
 pub(super) fn exposed(name: &str, exposed: &ExposedPort) -> Resource {
     let route = |(cluster, path): (String, &ExposedPath)| {
         let timeouts = exposed.default_timeout.complete(Timeouts::default(), path.protocol);
-        let action = RouteAction {
+        let action = message!(RouteAction {
             cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
             timeout: timeouts.request_ms.map(millis),
             retry_policy: action::one_try(timeouts),
-            ..RouteAction::default()
-        };
+        });
         let criteria = Criteria { path: PathCriterion::Exact(path.path.clone()), ..Criteria::any() };
-        Route { r#match: Some(criteria::matching(&criteria)), action: Some(Action::Route(action)), ..Route::default() }
+        message!(Route { r#match: Some(criteria::matching(&criteria)), action: Some(Action::Route(action)) })
     };
     let hosts = vec![host(name, exposed.clusters().map(route).collect())];
-    Resource::of(&RouteConfiguration { name: name.to_owned(), virtual_hosts: hosts, ..Default::default() })
+    Resource::of(&message!(RouteConfiguration { name: name.to_owned(), virtual_hosts: hosts }))
 }
 
 /// The route of all requests to one instance. They have no time limit, as they had none without the mesh.
 pub(super) fn to_instance(to: &InstanceRequests, cluster: String) -> Option<Resource> {
     let name = to.routes.clone()?;
-    let action = RouteAction {
+    let action = message!(RouteAction {
         cluster_specifier: Some(ClusterSpecifier::Cluster(cluster)),
         timeout: Some(millis(0)),
         idle_timeout: Some(millis(0)),
-        ..RouteAction::default()
-    };
-    let route = Route {
-        r#match: Some(criteria::matching(&Criteria::any())),
-        action: Some(Action::Route(action)),
-        ..Route::default()
-    };
+    });
+    let route =
+        message!(Route { r#match: Some(criteria::matching(&Criteria::any())), action: Some(Action::Route(action)) });
 
     let mut host = host(to.target.service.as_str(), vec![route]);
     if to.skips_unused_filters {
         unused::skip_outbound(&mut host, to.protocol);
     }
-    Some(Resource::of(&RouteConfiguration { name, virtual_hosts: vec![host], ..Default::default() }))
+    Some(Resource::of(&message!(RouteConfiguration { name, virtual_hosts: vec![host] })))
 }
 
 /// The routes of an upstream.
@@ -165,12 +159,11 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
     if table.skips_unused_filters {
         unused::skip_outbound(&mut host, table.protocol);
     }
-    RouteConfiguration {
+    message!(RouteConfiguration {
         name: table.name.clone(),
         virtual_hosts: vec![host],
         response_headers_to_remove: if table.redelivers { marks::removed() } else { Vec::new() },
-        ..Default::default()
-    }
+    })
 }
 
 /// The time limit of gRPC calls: that in the caller's header `grpc-timeout`, but at most `limit_ms`.
@@ -179,13 +172,14 @@ pub(super) fn to_clusters(table: &RouteTable, name: impl Fn(&Target) -> String) 
 /// `timeout`, and its version 0.1.0 would reject a route with `max_stream_duration`.
 fn deadlines(protocol: Protocol, limit_ms: Option<u64>, is_for_built_in_proxy: bool) -> Option<MaxStreamDuration> {
     let limit = limit_ms.filter(|ms| *ms > 0).map(millis);
-    (protocol == Protocol::Grpc).then(|| MaxStreamDuration {
-        max_stream_duration: if is_for_built_in_proxy { None } else { limit },
-        grpc_timeout_header_max: Some(limit.unwrap_or_default()),
-        ..MaxStreamDuration::default()
+    (protocol == Protocol::Grpc).then(|| {
+        message!(MaxStreamDuration {
+            max_stream_duration: if is_for_built_in_proxy { None } else { limit },
+            grpc_timeout_header_max: Some(limit.unwrap_or_default()),
+        })
     })
 }
 
 pub(super) fn host(name: &str, routes: Vec<Route>) -> VirtualHost {
-    VirtualHost { name: name.to_owned(), domains: vec!["*".to_owned()], routes, ..VirtualHost::default() }
+    message!(VirtualHost { name: name.to_owned(), domains: vec!["*".to_owned()], routes })
 }

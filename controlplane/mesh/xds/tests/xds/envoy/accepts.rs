@@ -12,6 +12,7 @@ use weft_proto::envoy::core::address::Address;
 use weft_proto::envoy::listener::Listener;
 use weft_proto::envoy::listener::filter::ConfigType;
 use weft_proto::google::protobuf::BoolValue;
+use weft_proto::message;
 use weft_testkit::{Scratch, envoy_version, validate_with_envoy};
 use weft_xds::resources::{ProxyCompiler, to_json};
 use weft_xds::set::{Resource, ResourceSet, ResourceType};
@@ -112,7 +113,7 @@ fn with_listeners(set: &ResourceSet, change: impl Fn(&mut Listener)) -> Resource
     let mut changed = set.clone();
     for resource in set.iter(ResourceType::Listener) {
         let mut listener = Listener::decode(&resource.body()[..]).unwrap();
-        listener.bind_to_port = Some(BoolValue { value: false });
+        listener.bind_to_port = Some(message!(BoolValue { value: false }));
         change(&mut listener);
         changed.insert(Resource::of(&listener));
     }

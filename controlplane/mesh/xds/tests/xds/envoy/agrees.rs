@@ -84,7 +84,7 @@ async fn put(
     let may = check(&StateView::new(&state), &name.into(), &DESTINATION.into(), case.terms.default);
     let mut connection = caller.connect(port).await;
     for request in requests {
-        let seen = Some(request).filter(|_| case.terms.protocol.is_http());
+        let seen = case.terms.protocol.is_http().then_some(request);
         let expected = decide(&case.intentions, case.terms, &name.into(), seen);
         let context = || format!("WEFT_SEED={seed} {name} {request:?}\n{case:#?}\n{compiled:#?}");
         assert_eq!(evaluate(&compiled, &id, seen), expected, "{}", context());

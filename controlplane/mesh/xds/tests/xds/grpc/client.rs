@@ -10,6 +10,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+use weft_proto::message;
 use weft_testkit::{AdsClient, Xds, grpc_channel};
 use weft_xds::session::Protocol;
 use weft_xds::set::ResourceType;
@@ -22,7 +23,7 @@ const SILENCE: Duration = Duration::from_millis(150);
 pub const BOTH: [Protocol; 2] = [Protocol::Delta, Protocol::Sotw];
 
 pub fn node(id: &str) -> Node {
-    Node { id: id.to_owned(), ..Node::default() }
+    message!(Node { id: id.to_owned() })
 }
 
 /// The fields of an xDS response that the tests compare.
@@ -66,7 +67,7 @@ impl Client {
     pub async fn unsubscribe(&mut self, of: &str, names: &[&str]) {
         let resource_names_unsubscribe = names.iter().map(|name| (*name).to_owned()).collect();
         let request = AdsClient::subscription(kind(of).kind().type_url, &[]);
-        self.ads.send(DeltaDiscoveryRequest { resource_names_unsubscribe, ..request }).await;
+        self.ads.send(message!(DeltaDiscoveryRequest { resource_names_unsubscribe, ..request })).await;
     }
 
     /// Receives an xDS response, compares it with the expected one, and acknowledges it.

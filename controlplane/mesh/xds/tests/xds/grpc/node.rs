@@ -2,6 +2,7 @@
 
 use tonic::Code;
 use weft_proto::envoy::core::node::UserAgentVersionType;
+use weft_proto::message;
 use weft_testkit::grpc_channel;
 
 use super::client::{BOTH, Client, node};
@@ -43,11 +44,11 @@ async fn later_requests_can_omit_the_node_but_not_change_it() {
 async fn an_unsupported_envoy_version_is_refused() {
     let server = Server::start();
     for protocol in BOTH {
-        let old = weft_proto::envoy::core::Node {
+        let old = message!(weft_proto::envoy::core::Node {
             user_agent_name: "envoy".into(),
             user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion("1.30.0".into())),
             ..node("web")
-        };
+        });
         let channel = grpc_channel(server.address).await;
         let mut client = Client::open(channel, protocol, Some(old), None).await;
         client.subscribe_all("cds").await;

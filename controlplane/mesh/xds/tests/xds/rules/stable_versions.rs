@@ -6,6 +6,7 @@ use weft_proto::any;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::core::Metadata;
 use weft_proto::google::protobuf::{Struct, Value, value::Kind};
+use weft_proto::message;
 use weft_xds::set::{Resource, ResourceSet, Version};
 
 use crate::support::{kind, resource, set};
@@ -42,23 +43,22 @@ fn the_encoding_does_not_depend_on_the_order_of_maps() {
 /// A Protobuf message with nested maps, also inside an `Any`. Each call creates new `HashMap`s, which iterate in a
 /// different order.
 fn with_maps() -> Cluster {
-    let fields = |prefix: &str| Struct {
-        fields: (0..8)
-            .map(|n| {
-                let text = Kind::StringValue(format!("value {n}"));
-                (format!("{prefix}{n}"), Value { kind: Some(text) })
-            })
-            .collect(),
+    let fields = |prefix: &str| {
+        message!(Struct {
+            fields: (0..8)
+                .map(|n| {
+                    let text = Kind::StringValue(format!("value {n}"));
+                    (format!("{prefix}{n}"), message!(Value { kind: Some(text) }))
+                })
+                .collect(),
+        })
     };
-    let metadata = Metadata {
-        filter_metadata: ["x", "y", "z"].map(|name| (name.to_owned(), fields(name))).into(),
-        ..Metadata::default()
-    };
+    let metadata =
+        message!(Metadata { filter_metadata: ["x", "y", "z"].map(|name| (name.to_owned(), fields(name))).into() });
     let options = ["p", "q"].map(|name| (name.to_owned(), any(&metadata)));
-    Cluster {
+    message!(Cluster {
         name: "a".into(),
         metadata: Some(metadata.clone()),
         typed_extension_protocol_options: HashMap::from(options),
-        ..Cluster::default()
-    }
+    })
 }

@@ -118,7 +118,9 @@ impl Sidecars {
             sources: (10..250).map(|host| servers.cluster.subnet.address(host).parse()).collect::<Result<_, _>>()?,
             starts: Semaphore::new(STARTS_MAX),
             tls: Arc::new(tls).into(),
-            signing_request: request.serialize_request(&KeyPair::generate()?)?.pem()?,
+            signing_request: request
+                .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)?
+                .pem()?,
             metrics: metrics.collect(),
             idle_metrics: report::metrics(options.proxy, &[], &trust_domain, report_interval),
             report_interval,

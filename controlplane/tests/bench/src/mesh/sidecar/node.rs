@@ -8,6 +8,7 @@ use weft_proto::envoy::core::{Extension, Node};
 use weft_proto::envoy::discovery::DeltaDiscoveryRequest;
 use weft_proto::google::protobuf::value::Kind;
 use weft_proto::google::protobuf::{Struct, Value};
+use weft_proto::message;
 
 use super::Shared;
 use crate::mesh::ProxyKind;
@@ -29,27 +30,29 @@ pub(super) fn of(shared: &Shared, instance: Instance) -> Node {
         let called: Vec<_> = called.into_iter().map(|service| addresses[service].as_str()).collect();
         ("destinations", Kind::StringValue(called.join(",")))
     });
-    let fields =
-        metadata.into_iter().chain(destinations).map(|(key, kind)| (key.to_owned(), Value { kind: Some(kind) }));
-    Node {
+    let fields = metadata
+        .into_iter()
+        .chain(destinations)
+        .map(|(key, kind)| (key.to_owned(), message!(Value { kind: Some(kind) })));
+    message!(Node {
         id: instance.sidecar_id(),
         cluster: name(instance.service),
-        metadata: Some(Struct { fields: fields.collect() }),
+        metadata: Some(message!(Struct { fields: fields.collect() })),
         user_agent_name: agent.into(),
         user_agent_version_type: Some(UserAgentVersionType::UserAgentVersion(version.into())),
         client_features,
-        ..Node::default()
-    }
+    })
 }
 
 /// An encoded request with only the extensions of the node, which all sidecars append to their first request.
 pub(super) fn extensions(kind: ProxyKind) -> Bytes {
-    let extension = |number| Extension {
-        name: format!("envoy.filters.http.simulated_{number}"),
-        category: "envoy.filters.http".into(),
-        type_urls: vec![format!("envoy.extensions.filters.http.simulated_{number}.v3.Configuration")],
-        ..Extension::default()
+    let extension = |number| {
+        message!(Extension {
+            name: format!("envoy.filters.http.simulated_{number}"),
+            category: "envoy.filters.http".into(),
+            type_urls: vec![format!("envoy.extensions.filters.http.simulated_{number}.v3.Configuration")],
+        })
     };
-    let node = || Node { extensions: (0..ENVOY_EXTENSIONS).map(extension).collect(), ..Node::default() };
-    DeltaDiscoveryRequest { node: (kind == ProxyKind::Envoy).then(node), ..Default::default() }.encode_to_vec().into()
+    let node = || message!(Node { extensions: (0..ENVOY_EXTENSIONS).map(extension).collect() });
+    message!(DeltaDiscoveryRequest { node: (kind == ProxyKind::Envoy).then(node) }).encode_to_vec().into()
 }

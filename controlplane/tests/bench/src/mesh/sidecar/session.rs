@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use weft_proto::envoy::core::Node;
 use weft_proto::envoy::discovery::DeltaDiscoveryRequest;
+use weft_proto::message;
 
 use super::Event;
 use super::wire::{all, at, text};
@@ -52,7 +53,7 @@ impl Kind {
     }
 
     fn request(self) -> DeltaDiscoveryRequest {
-        DeltaDiscoveryRequest { type_url: TYPE_URLS[self as usize].1.to_owned(), ..Default::default() }
+        message!(DeltaDiscoveryRequest { type_url: TYPE_URLS[self as usize].1.to_owned() })
     }
 }
 
@@ -70,7 +71,7 @@ impl Session {
         let mut node = Some(node);
         let requests = self.versions.iter().map(|(kind, versions)| {
             let known = versions.iter().filter_map(|(name, version)| Some((name.clone(), version.clone()?)));
-            DeltaDiscoveryRequest {
+            message!(DeltaDiscoveryRequest {
                 node: node.take(),
                 resource_names_subscribe: if kind.is_wildcard() {
                     Vec::new()
@@ -79,7 +80,7 @@ impl Session {
                 },
                 initial_resource_versions: known.collect(),
                 ..kind.request()
-            }
+            })
         });
         requests.collect()
     }
@@ -88,7 +89,7 @@ impl Session {
     pub(super) fn receive(&mut self, response: &[u8]) -> anyhow::Result<Received> {
         let [type_url, nonce] = [4, 5].map(|field| text(response, &[field]).unwrap_or_default());
         let (kind, _) = TYPE_URLS.into_iter().find(|(_, known)| *known == type_url).context("unknown type URL")?;
-        let acknowledgement = DeltaDiscoveryRequest { response_nonce: nonce.to_owned(), ..kind.request() };
+        let acknowledgement = message!(DeltaDiscoveryRequest { response_nonce: nonce.to_owned(), ..kind.request() });
         let mut received = Received { requests: vec![acknowledgement], resources: 0, event: None };
         let versions = self.versions.entry(kind).or_default();
         let mut wanted = Vec::new();
@@ -143,7 +144,7 @@ impl Session {
         }
         added
             .into_iter()
-            .map(|(kind, names)| DeltaDiscoveryRequest { resource_names_subscribe: names, ..kind.request() })
+            .map(|(kind, names)| message!(DeltaDiscoveryRequest { resource_names_subscribe: names, ..kind.request() }))
     }
 }
 

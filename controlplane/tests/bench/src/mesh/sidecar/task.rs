@@ -168,7 +168,7 @@ impl Sidecar {
     /// The reports of all sidecars are spread over the interval, like those of processes that started at different times.
     async fn report(&self, channel: &Channel) -> Infallible {
         let shared = &self.shared;
-        let Some(metrics) = shared.metrics.get(self.instance.service) else { return pending().await };
+        let Some(metrics) = shared.metrics.get(self.instance.service) else { pending::<Infallible>().await };
         let identity = report::identity(self.instance);
         let delay = shared.report_interval.mul_f64((self.number as f64 * std::f64::consts::SQRT_2).fract());
         let mut ticks = interval_at(Instant::now() + delay, shared.report_interval);

@@ -67,9 +67,10 @@ pub(super) async fn run(bench: &Bench<'_>, options: &Options) -> anyhow::Result<
 /// Writes the certificate for clients, and the files with which HAProxy calls the services.
 async fn write_certificates(bench: &Bench<'_>) -> anyhow::Result<()> {
     let mut api = bench.api().await?;
-    let made = rcgen::generate_simple_self_signed(["*.shop.test".to_owned()])?;
-    let certificate = made.cert.pem();
-    let key = made.signing_key.serialize_pem();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
+    let certificate = rcgen::CertificateParams::new(["*.shop.test".to_owned()])?.self_signed(&key)?;
+    let certificate = certificate.pem();
+    let key = key.serialize_pem();
     let entry = json!({"Kind": "inline-certificate", "Name": "shop", "Certificate": certificate, "PrivateKey": key});
     api.put("/v1/config", &entry).await?;
     std::fs::write(bench.home().join("shop.pem"), certificate + &key)?;

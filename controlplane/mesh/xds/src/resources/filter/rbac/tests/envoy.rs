@@ -69,7 +69,7 @@ impl Call {
             Some(Rule::AndRules(set)) => !self.meets_each(&set.rules).contains(&false),
             Some(Rule::OrRules(set)) => self.meets_each(&set.rules).contains(&true),
             Some(Rule::NotRule(other)) => !self.meets(other),
-            Some(Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(text)) })) => {
+            Some(Rule::UrlPath(PathMatcher { rule: Some(path_matcher::Rule::Path(text)), .. })) => {
                 text_matches(text, self.path)
             }
             Some(_) | None => panic!("unexpected {permission:?}"),
