@@ -106,6 +106,13 @@ def libraries(binary, emulator=()):
         sys.exit(f"{binary}: shared libraries are missing on this machine: {', '.join(missing)}")
     if result.returncode and "not a dynamic executable" not in result.stderr:
         sys.exit(f"{binary}: ldd: {result.stderr.strip()}")
+
+    # The image has no ld.so.cache. This machine's may prefer the libraries of a compiler that is not Debian's.
+    loader = re.search(r"^\s*(/\S+)", result.stdout, re.MULTILINE)
+    if loader and not emulator:
+        result = run(loader[1], "--inhibit-cache", "--list", os.path.abspath(binary))
+        if result.returncode:
+            sys.exit(f"{binary}: needs a library outside the system's folders: {result.stderr.strip()}")
     return re.findall(r"(?:^|=>)\s*(/\S+)", result.stdout, re.MULTILINE)
 
 
