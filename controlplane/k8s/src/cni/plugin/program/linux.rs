@@ -1,7 +1,7 @@
 //! What a C library would provide: the entry point, system calls and memory functions. This is weft's only unsafe code.
 
 use core::arch::{asm, global_asm};
-use core::ffi::{CStr, c_char};
+use core::ffi::{CStr, c_char, c_void};
 use core::mem::MaybeUninit;
 use core::slice;
 
@@ -172,29 +172,29 @@ unsafe fn call(call: Call, [first, second, third, fourth]: [usize; 4]) -> Option
 // `core` and the compiler call the functions below. Volatile accesses keep their own loops from becoming such calls.
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn memcpy(
-    target: *mut MaybeUninit<u8>,
-    source: *const MaybeUninit<u8>,
-    length: usize,
-) -> *mut MaybeUninit<u8> {
+unsafe extern "C" fn memcpy(target: *mut c_void, source: *const c_void, length: usize) -> *mut c_void {
+    let to = target.cast::<MaybeUninit<u8>>();
+    let from = source.cast::<MaybeUninit<u8>>();
     for at in 0..length {
         // SAFETY: the caller passes two ranges of this length.
-        unsafe { target.add(at).write_volatile(source.add(at).read()) };
+        unsafe { to.add(at).write_volatile(from.add(at).read()) };
     }
     target
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn memset(target: *mut u8, byte: i32, length: usize) -> *mut u8 {
+unsafe extern "C" fn memset(target: *mut c_void, byte: i32, length: usize) -> *mut c_void {
     for at in 0..length {
         // SAFETY: the caller passes a range of this length.
-        unsafe { target.add(at).write_volatile(byte as u8) };
+        unsafe { target.cast::<u8>().add(at).write_volatile(byte as u8) };
     }
     target
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn bcmp(left: *const u8, right: *const u8, length: usize) -> i32 {
+unsafe extern "C" fn bcmp(left: *const c_void, right: *const c_void, length: usize) -> i32 {
+    let left = left.cast::<u8>();
+    let right = right.cast::<u8>();
     // SAFETY: the caller passes two ranges of this length.
     (0..length).any(|at| unsafe { left.add(at).read_volatile() != *right.add(at) }).into()
 }
