@@ -40,6 +40,8 @@ export function history(agent) {
 
         await visit(tab, `history/${allowed}`);
         await tab.getByRole('link', { name: 'Config entries as of this revision' }).click();
+        // Until all kinds have arrived, the rows move.
+        await shows(tab, `policy as of ${allowed}`);
         await tab.getByRole('link', { name: 'ledger', exact: true }).click();
         await shows(tab, `policy as of ${allowed}`, '"Action": "allow"');
         assert.equal(await tab.getByRole('button', { name: 'Review the change' }).count(), 0);

@@ -61,9 +61,17 @@ export function teams() {
     await Promise.all([
       startService(agent, { name: 'web', respond }),
       startService(agent, { name: 'docs' }),
-      startGateway(agent, Name),
       startMachine(agent, 'vm-1', ['team-a/orders']),
     ]);
+
+    // A call that the gateway gets before its service is healthy would count as an error of that service.
+    for (const name of ['web', 'docs'])
+      await eventually(
+        `${name} is healthy`,
+        async () => (await agent.get(`/v1/health/connect/${name}?passing`)).length,
+      );
+    await startGateway(agent, Name);
+
     const call = async (path) => (await fetch(`http://127.0.0.1:${Port}${path}`, { method: 'HEAD' })).status;
     callWeb = () => call('/web');
     await eventually('the gateway routes', async () => (await callWeb()) === 200 && (await call('/docs')) === 200);
