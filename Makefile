@@ -53,7 +53,7 @@ fix: setup ## format the code and apply clippy's automatic fixes
 	@$(ENV); rustfmt $(CNI_PLUGIN)
 
 ui: build ## test the web UI in Chromium; PICTURES=1 writes the manual's screenshots instead, 6 min
-	@scripts/setup.sh chromium-headless-shell openssl $$(command -v npm >/dev/null || echo nodejs npm) $(if $(PICTURES),fonts-inter pngquant)
+	@scripts/setup.sh chromium-headless-shell openssl $(if $(PICTURES),fonts-inter pngquant)
 	@api/tests/ui/run.sh $(if $(PICTURES),pictures.js,$(SCRIPT))
 
 manual: build ## build the site of the manual, with search, and print the path of its first page
@@ -125,8 +125,7 @@ bare: setup ## run the README's commands and example on a minimal Debian; PARTS=
 	@$(DEPLOY_TESTS)/bare/test.sh $(or $(PARTS),readme)
 
 clients: build ## test unmodified Consul clients through client agents; VIA=server; QUICK=1 skips Nomad and other slow ones
-	@scripts/setup.sh $$(command -v npm >/dev/null || echo nodejs npm) $$(command -v go >/dev/null || echo golang-go) \
-	    $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
+	@scripts/setup.sh $(if $(QUICK),,$$(ls -d /usr/lib/postgresql/*/bin >/dev/null 2>&1 || echo postgresql))
 	@QUICK=$(QUICK) $(DEPLOY_TESTS)/clients/test.sh
 
 dashboards: build ## test the alerts, and every query of the Grafana dashboards with Prometheus, an agent and proxies
@@ -169,7 +168,6 @@ kubernetes: build ## test the chart and the controller with Kubernetes and real 
 	@$(ENV); $(DEPLOY_TESTS)/kubernetes/test.sh $(if $(FULL),full)
 
 conformance: build ## run the conformance suite of the Gateway API and write its report; PROXY=envoy ONLY=CORS PROFILES=GATEWAY-HTTP
-	@scripts/setup.sh $$(command -v go >/dev/null || echo golang-go)
 	@PROXY='$(PROXY)' ONLY='$(ONLY)' PROFILES='$(PROFILES)' $(DEPLOY_TESTS)/kubernetes/conformance/test.sh
 
 kubernetes-shell: build ## open a shell in a Kubernetes cluster with two nodes, and with images of weft and Envoy

@@ -7,10 +7,10 @@ source scripts/env.sh
 
 cached=$WEFT_CACHE/grpc-interop
 echo "building the programs with grpc-go into $cached" >&2
-go=$(scripts/go.sh)
+PATH=$(scripts/toolchains.sh go)
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
 cd controlplane/tests/deploy/clients/grpc
-"$go" vet ./... >&2
-"$go" build -buildvcs=false -o "$cached/busy-stream" . >&2
-"$go" build -buildvcs=false -o "$cached/" google.golang.org/grpc/interop/{client,server} ./chain ./proxyless >&2
+go vet ./... >&2
+go build -buildvcs=false -o "$cached/busy-stream" . >&2
+go build -buildvcs=false -o "$cached/" google.golang.org/grpc/interop/{client,server} ./chain ./proxyless >&2
 echo "$cached"

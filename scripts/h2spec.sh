@@ -16,8 +16,8 @@ fi
 cached=$WEFT_CACHE/bin/h2spec
 if [ ! -x "$cached" ]; then
     echo "building h2spec into $cached" >&2
-    go=$(scripts/go.sh)
+    PATH=$(scripts/toolchains.sh go)
     export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
-    GOBIN="$WEFT_CACHE/bin" "$go" install github.com/summerwind/h2spec/cmd/h2spec@latest >&2
+    GOBIN="$WEFT_CACHE/bin" go install github.com/summerwind/h2spec/cmd/h2spec@latest >&2
 fi
 echo "$cached"

@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 source scripts/env.sh
 
 scripts/setup.sh shellcheck
-python=$(scripts/venv.sh ruff==0.17.8 mypy==2.5.0)
+python=$(scripts/venv.sh ruff==0.17.9 mypy==2.5.0)
 mapfile -t exempt < <(grep -v '^#' scripts/lint-exempt.txt)
 # The list must not name a file that has moved or gone.
 ls "${exempt[@]}" >/dev/null

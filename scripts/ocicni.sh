@@ -11,9 +11,9 @@ if [ -n "${WEFT_OCICNI:-}" ]; then
 fi
 cached=$WEFT_CACHE/ocicni
 echo "building ocicni and CNI plugins into $cached" >&2
-go=$(scripts/go.sh 1.26.8)
+PATH=$(scripts/toolchains.sh go)
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
 cd controlplane/tests/deploy/clients/ocicni
-"$go" vet . >&2
-"$go" build -buildvcs=false -o "$cached/" . tool >&2
+go vet . >&2
+go build -buildvcs=false -o "$cached/" . tool >&2
 echo "$cached"

@@ -26,7 +26,7 @@ not_with_oldest='test(/^extensions::(envoy_runs|no_request)|asks_an_http_service
 # Installs the other programs that the slow tests run, and exports their paths. Go builds h2spec and grpc-go.
 export_programs() {
     scripts/setup.sh jq certbot pebble
-    command -v go >/dev/null || scripts/setup.sh golang-go
+    PATH=$(scripts/toolchains.sh node java)
 
     WEFT_RELEASED=$(scripts/released.sh)
     WEFT_RELEASED_PROXY=$(WEFT_RELEASED='' scripts/released.sh f6b08cca)

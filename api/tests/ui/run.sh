@@ -5,6 +5,7 @@
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 source "$here/../../../scripts/env.sh"
+PATH=$("$here/../../../scripts/toolchains.sh" node)
 
 packages=$WEFT_CACHE/ui-$(sha256sum <"$here/package-lock.json" | cut -c1-12)
 if [ ! -e "$packages/installed" ]; then
@@ -20,8 +21,8 @@ if [ ! -x "$WEFT_CACHE/$oauth2_proxy/bin/oauth2-proxy" ]; then
 fi
 export OAUTH2_PROXY=$WEFT_CACHE/$oauth2_proxy/bin/oauth2-proxy
 
-"$packages/node_modules/.bin/tsc" --noEmit --allowJs --strictNullChecks --skipLibCheck --target esnext --module preserve \
-    "$here/../../ui/app.js"
+"$packages/node_modules/.bin/tsc" --noEmit --allowJs --strict false --strictNullChecks --skipLibCheck --target esnext \
+    --module preserve "$here/../../ui/app.js"
 
 WEFT_ENVOY=${WEFT_ENVOY:-$("$here/../../../scripts/envoy.sh")}
 # The whole browser would build a window with toolbars for each test, which costs more than the test's pages.

@@ -8,7 +8,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 # Agents connect to the addresses in checks, joins and auth methods. So they get a network with nothing but themselves,
 # and neither the resolver nor the sockets of this machine.
 if [ -z "${SCHEMATHESIS:-}" ]; then
-    SCHEMATHESIS=$("$here/../../../../scripts/venv.sh" py-consul==1.8.0 schemathesis==4.32.5)/schemathesis
+    SCHEMATHESIS=$("$here/../../../../scripts/venv.sh" py-consul==1.9.0 schemathesis==4.32.5)/schemathesis
     export SCHEMATHESIS
     exec unshare --map-root-user --net --mount "$0" "$@"
 fi

@@ -4,8 +4,7 @@
 # The programs talk to client agents, or with VIA=server to servers. The libraries and the election talk to both.
 # The script exits at the first error.
 # QUICK=1 skips what takes minutes: generated clients, Vault, Nomad, Terraform with namespaces, the Go client's tests, traefik and Patroni.
-# Requires python3, node with npm, and go. The clients are installed from their registries in fixed versions, once,
-# into $WEFT_CACHE.
+# The clients are installed from their registries in fixed versions, once, into $WEFT_CACHE.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$here/../../../..
@@ -51,13 +50,13 @@ start server "$subnet.1" --dev "${enterprise[@]}"
 start client "$subnet.2" --data-dir "$work/client" --retry-join "$subnet.1" "${enterprise[@]}"
 host=${1:-$main} port=${2:-8500}
 
-go=$("$root/scripts/go.sh")
+PATH=$("$root/scripts/toolchains.sh" go node)
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
 # Lints and builds a Go program: build FOLDER NAME [PACKAGE]
-build() { (cd "$here/$1" && "$go" vet ./... && "$go" build -o "$work/$2" "${3:-.}"); }
+build() { (cd "$here/$1" && go vet ./... && go build -o "$work/$2" "${3:-.}"); }
 folder() { mkdir "$work/$1.d" && echo "$work/$1.d"; }
 
-python=$("$root/scripts/venv.sh" py-consul==1.8.0 schemathesis==4.32.5)
+python=$("$root/scripts/venv.sh" py-consul==1.9.0 schemathesis==4.32.5)
 npm=consul@2.0.1
 [ -e "$WEFT_CACHE/$npm/installed" ] || { npm install --silent --no-save --prefix "$WEFT_CACHE/$npm" $npm; touch "$WEFT_CACHE/$npm/installed"; }
 build go api
@@ -94,7 +93,7 @@ build prometheus discovery
 "$work/discovery" "$host:$port"
 
 template=consul-template@v0.41.1
-[ -x "$WEFT_CACHE/$template/consul-template" ] || GOBIN=$WEFT_CACHE/$template "$go" install github.com/hashicorp/$template
+[ -x "$WEFT_CACHE/$template/consul-template" ] || GOBIN=$WEFT_CACHE/$template go install github.com/hashicorp/$template
 python3 "$here/template.py" "$host:$port" "$WEFT_CACHE/$template/consul-template" "$(folder template)"
 
 build go elect ./elect
@@ -110,7 +109,7 @@ if [ -z "${QUICK:-}" ]; then
     # PostgreSQL refuses to run as root, and the user postgres must be able to read Patroni's folder.
     chmod 711 "$work"
     "$([ -x /usr/bin/python3 ] && echo /usr/bin/python3 || echo python3)" -m venv "$work/patroni"
-    "$work/patroni/bin/pip" install --quiet 'patroni[consul]==4.1.5' 'py-consul==1.8.0' 'psycopg[binary]==3.3.10'
+    "$work/patroni/bin/pip" install --quiet 'patroni[consul]==4.1.6' 'py-consul==1.9.0' 'psycopg[binary]==3.3.11'
     second=$main
     if [ "$VIA" = client ]; then
         second=$subnet.3

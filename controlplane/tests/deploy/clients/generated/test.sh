@@ -6,6 +6,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$here/../../../../..
 source "$root/scripts/env.sh"
+PATH=$("$root/scripts/toolchains.sh" go node)
 weft=${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft}
 work=$(mktemp -d)
 cd "$work"
@@ -28,22 +29,22 @@ cp "$here"/{write_back.py,write_back.mts,write_back.go,go.mod,go.sum} .
 python=$("$root/scripts/venv.sh" openapi-python-client==0.29.1 jsonschema==4.26.0)
 PATH=$python:$PATH openapi-python-client generate --path openapi.json --meta none --fail-on-warning
 
-packages=(openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3 @types/node@20.19.0)
+# openapi-typescript needs the compiler API of TypeScript 5.
+packages=(openapi-typescript@7.13.0 openapi-fetch@0.17.0 typescript@5.9.3 @types/node@26.6.13)
 npm=$WEFT_CACHE/npm-$(echo "${packages[*]}" | sha256sum | cut -c -12)
 [ -e "$npm/installed" ] || { npm install --silent --no-save --prefix "$npm" "${packages[@]}"; touch "$npm/installed"; }
 ln -s "$npm/node_modules" .
 node_modules/.bin/openapi-typescript openapi.json --default-non-nullable=false --output weft.ts
-node_modules/.bin/tsc --strict --module nodenext --target es2022 weft.ts write_back.mts
+node_modules/.bin/tsc --strict --module nodenext --target esnext weft.ts write_back.mts
 
-go=$("$root/scripts/go.sh")
 export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS=-modcacherw GOTOOLCHAIN=local
 generator=oapi-codegen@v2.9.0
 [ -x "$WEFT_CACHE/$generator/oapi-codegen" ] ||
-    GOBIN=$WEFT_CACHE/$generator "$go" install github.com/oapi-codegen/oapi-codegen/v2/cmd/$generator
+    GOBIN=$WEFT_CACHE/$generator go install github.com/oapi-codegen/oapi-codegen/v2/cmd/$generator
 mkdir weft
 "$WEFT_CACHE/$generator/oapi-codegen" -generate types,client,skip-prune -package weft openapi.json >weft/client.go
-"$go" vet .
-"$go" build -o write_back .
+go vet .
+go build -o write_back .
 
 "$python/python" -B "$here/round_trips.py" "$root/controlplane/tests/e2e/changes.table"
 

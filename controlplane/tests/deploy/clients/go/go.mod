@@ -1,7 +1,8 @@
 module weft.example/clients
 
-go 1.23.8
+go 1.27.0
 
+// The client of Consul 1.21, whose API weft serves.
 require github.com/hashicorp/consul/api v1.32.1
 
 require (

@@ -1,8 +1,8 @@
 module weft.example/ocicni
 
-go 1.26.8
+go 1.27.0
 
-require github.com/cri-o/ocicni v0.5.1
+require github.com/cri-o/ocicni v0.6.0
 
 require (
 	github.com/alexflint/go-filemutex v1.3.0 // indirect
@@ -23,9 +23,9 @@ require (
 	github.com/vishvananda/netns v0.0.5 // indirect
 	go.opentelemetry.io/otel v1.47.0 // indirect
 	go.opentelemetry.io/otel/trace v1.47.0 // indirect
-	golang.org/x/net v0.59.0 // indirect
-	golang.org/x/sync v0.24.0 // indirect
-	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/net v0.62.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
 	sigs.k8s.io/knftables v0.0.22 // indirect
 )
 

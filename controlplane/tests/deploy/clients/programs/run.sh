@@ -14,14 +14,14 @@ for name in consul weft; do ln -s "${WEFT_BIN:-$CARGO_TARGET_DIR/debug/weft}" "$
 # Compiles the tests of Consul's Go client into the folder $1, once.
 build_suite() {
     [ ! -x "$1/watch.test" ] || return 0
-    go=$("$scripts/go.sh" 1.26.10)
+    PATH=$("$scripts/toolchains.sh" go)
     export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS='-modcacherw -mod=mod' GOTOOLCHAIN=local
     rm -rf "$1"
     mkdir -p "$1"
     cd "$1"
-    "$go" mod init suite
-    "$go" get -t github.com/hashicorp/consul/api{,/watch}@"$2"
-    "$go" test -c -vet=off -o . github.com/hashicorp/consul/api{,/watch}
+    go mod init suite
+    go get -t github.com/hashicorp/consul/api{,/watch}@"$2"
+    go test -c -vet=off -o . github.com/hashicorp/consul/api{,/watch}
 }
 
 if [ "$1" = go-suite ]; then

@@ -1,9 +1,10 @@
 module weft.example/traefik
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/hashicorp/consul/api v1.26.1
+	// Later versions cannot be imported, because they need a module that is not published.
 	github.com/traefik/traefik/v3 v3.6.12
 )
 

@@ -24,15 +24,15 @@ results=$programs/$PROXY
 export IMAGES=$programs/images
 
 build() (
-    go=$(scripts/go.sh)
+    PATH=$(scripts/toolchains.sh go)
     export GOPATH="$WEFT_CACHE/go" GOCACHE="$WEFT_CACHE/go-build" GOFLAGS='-modcacherw -buildvcs=false'
     export GOTOOLCHAIN=local CGO_ENABLED=0
     # Optimizing the clients of Kubernetes would take longer than it saves.
     flags=(-gcflags 'all=-N -l -dwarf=false' -ldflags '-s -w')
     cd "$here"
-    "$go" vet "${flags[@]}" ./...
-    "$go" test "${flags[@]}" -vet=off -c -o "$programs/suite"
-    "$go" build "${flags[@]}" -o "$programs/" ./echo tool
+    go vet "${flags[@]}" ./...
+    go test "${flags[@]}" -vet=off -c -o "$programs/suite"
+    go build "${flags[@]}" -o "$programs/" ./echo tool
     mkdir -p "$IMAGES"
     python3 -B echo_images.py "$programs" "$IMAGES"
 )

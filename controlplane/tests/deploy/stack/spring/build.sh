@@ -6,10 +6,10 @@ root=../../../../..
 source "$root/scripts/env.sh"
 
 built=$WEFT_CACHE/spring
-{ command -v javac && command -v mvn; } >/dev/null || "$root/scripts/packages.sh" default-jdk-headless maven
+PATH=$("$root/scripts/toolchains.sh" java maven)
 rm -rf "$built"
 mvn --batch-mode --quiet --strict-checksums -Dmaven.repo.local="$WEFT_CACHE/maven" \
-    org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory="$built/libraries" >&2
+    org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -DoutputDirectory="$built/libraries" >&2
 # The machines have the Java of Debian 12.
 javac -Xlint:all -Werror --release 17 -classpath "$built/libraries/*" -d "$built/classes" Application.java >&2
 cp application.yaml "$built/classes"

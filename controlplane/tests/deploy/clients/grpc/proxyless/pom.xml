@@ -5,7 +5,7 @@
   <artifactId>proxyless</artifactId>
   <version>1</version>
   <properties>
-    <grpc.version>1.83.1</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
   </properties>
   <dependencies>
     <dependency>
