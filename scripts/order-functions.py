@@ -37,7 +37,6 @@ UNUSED_MAX = 600
 # The run of weft-bench for each script, and the least number of samples of a listed function.
 LOADS = {"server": "--short --clients 1 store"}
 SAMPLES_MIN = 2
-HASH = re.compile(r"17h[0-9a-f]{16}E.*")
 SECTION = re.compile(r"\s*([0-9a-f]+)\s+[0-9a-f]+\s+([0-9a-f]+)\s+\d+\s+(\S+):\((\.text[^)]*)\)$")
 
 
@@ -46,7 +45,7 @@ def link(build: tuple[str, ...], folder: Path) -> None:
     options = f"--icf=none,--strip-debug,--no-demangle,-Map={folder}/map"
     driver = folder / "cc"
     driver.write_text(
-        f'#!/bin/bash\n{shutil.which("cc")} "$@" || exit\n[[ $* = *deps/weft-* ]] || exit 0\n'
+        f'#!/bin/bash\n{shutil.which("cc")} "$@" || exit\n[[ $* = */build/weft/*/out/weft* ]] || exit 0\n'
         f'{shutil.which("cc")} "${{@/--strip-all/--gc-sections}}" -Wl,{options} -o {folder}/weft\n'
     )
     driver.chmod(0o755)
@@ -119,7 +118,7 @@ def prefixes(used: set[str], unused: list[tuple[str, int]]) -> list[str]:
             first, end = (bisect.bisect_left(names, name[:length] + tail) for tail in ("", "\x7f"))
             if sums[end] - sums[first] <= UNUSED_MAX:
                 return f"{name[:length]}*"
-        return f"{name}*" if name.endswith("17h") else name
+        return name
 
     return sorted({pattern(name) for name in used})
 
@@ -132,7 +131,7 @@ def patterns(folder: Path, functions: set[str]) -> dict[str, list[str]]:
     used: dict[str, set[str]] = defaultdict(set)
     unused: dict[str, list[tuple[str, int]]] = defaultdict(list)
     for match in filter(None, map(SECTION.match, (folder / "map").read_text().splitlines())):
-        start, size, file, name = int(match[1], 16), int(match[2], 16), match[3], HASH.sub("17h", match[4])
+        start, size, file, name = int(match[1], 16), int(match[2], 16), match[3], match[4]
         # Objects from C and assembly may have one section for all functions. File names have hashes.
         is_whole = name in (".text", ".text.unlikely") and not file.endswith(".rcgu.o)")
         member = re.sub(r".*[(/](?:[0-9a-f]{16}-)?|\)$", "", file)

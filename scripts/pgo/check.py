@@ -3,8 +3,9 @@
 
 usage: check.py BINARY       an optimized weft with its symbols, such as weft.debug of `make dist`
 
-The compiler ignores the profile of a function whose symbol has changed. A symbol ends with a hash of the compiler, and of the
-version, features and settings of its crate and that crate's dependencies, so a profile can lose its effect without any error.
+The compiler ignores the profile of a function whose symbol has changed. A symbol names its crates, each with a hash of the
+compiler, and of the version, features and settings of the crate and its dependencies. So a profile can lose its effect without any
+error.
 """
 
 import platform
@@ -16,25 +17,34 @@ from pathlib import Path
 
 PROFILE = Path(__file__).resolve().parents[2] / f"controlplane/cli/pgo/{platform.machine()}.profdata.zst"
 CHANGED_SHARE_MAX = 0.05
-SYMBOL = re.compile(rb"(_ZN[\w$.]+?)17h([0-9a-f]{16})E")
+# A crate in a symbol: its hash, the length of its name, and the name, after which the symbol goes on.
+CRATE = re.compile(rb"Cs([0-9A-Za-z]{8,11})_([1-9][0-9]?)(?=([a-z]\w*))")
+
+Hashes = dict[bytes, set[bytes]]
 
 
-def hashes_in_output(*command: str) -> dict[bytes, bytes]:
-    """The hash of each function that occurs once. The instances of a generic function cannot be told apart."""
-    output = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
-
-    hashes: dict[bytes, set[bytes]] = defaultdict(set)
-    for name, digest in SYMBOL.findall(output):
-        hashes[name].add(digest)
-    return {name: digests.pop() for name, digests in hashes.items() if len(digests) == 1}
+def output_of(*command: str) -> bytes:
+    return subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
 
 
-def is_fresh(title: str, built: dict[bytes, bytes], profiled: dict[bytes, bytes]) -> bool:
-    # The profile lacks the functions that have not run, and the binary those that are inlined.
-    common = built.keys() & profiled.keys()
-    changed = [name for name in common if built[name] != profiled[name]]
+def crates_in(text: bytes) -> Hashes:
+    """The hashes of each crate that the symbols in a text name. A binary can have several versions of a crate."""
+    hashes: Hashes = defaultdict(set)
+    for digest, length, rest in CRATE.findall(text):
+        hashes[rest[: int(length)]].add(digest)
+    return hashes
 
-    print(f"{title}: {len(changed)} of {len(common)} functions have another symbol than in the profile")
+
+def has_changed(symbol: bytes, profiled: Hashes) -> bool:
+    return any(name in profiled and not hashes <= profiled[name] for name, hashes in crates_in(symbol).items())
+
+
+def is_fresh(title: str, symbols: list[bytes], profiled: Hashes) -> bool:
+    # The profile lacks the crates that have not run.
+    common = [symbol for symbol in symbols if crates_in(symbol).keys() & profiled.keys()]
+    changed = [symbol for symbol in common if has_changed(symbol, profiled)]
+
+    print(f"{title}: {len(changed)} of {len(common)} symbols name a crate with another hash than in the profile")
     return bool(common) and len(changed) <= CHANGED_SHARE_MAX * len(common)
 
 
@@ -45,11 +55,11 @@ def main() -> None:
         print(f"There is no profile for {platform.machine()}.")
         return
 
-    profiled = hashes_in_output("zstd", "--decompress", "--stdout", str(PROFILE))
-    built = hashes_in_output("nm", "--defined-only", "--format=just-symbols", sys.argv[1])
+    profiled = crates_in(output_of("zstd", "--decompress", "--stdout", str(PROFILE)))
+    built = output_of("nm", "--defined-only", "--format=just-symbols", sys.argv[1]).split()
 
     # The proxy is a small part of the binary, and the other crates would hide its changes.
-    built_proxy = {name: digest for name, digest in built.items() if b"weft_proxy_lite" in name}
+    built_proxy = [symbol for symbol in built if b"weft_proxy_lite" in symbol]
     results = [is_fresh("the binary", built, profiled), is_fresh("the built-in proxy", built_proxy, profiled)]
     if not all(results):
         sys.exit("The profile is stale: run `make train`.")

@@ -10,12 +10,9 @@ loads=(
     "mesh --services 200" "mesh --services 200 --proxy own --transparent"
 )
 
-if [ "$(uname -m)" != x86_64 ]; then
-    echo "The training needs LLVM's tools, which are downloaded for x86-64 only." >&2
-    exit 1
-fi
+llvm_profdata=$(rustc --print target-libdir)/../bin/llvm-profdata
+[ -x "$llvm_profdata" ] || rustup component add llvm-tools
 
-llvm_profdata=$(scripts/pgo/llvm-profdata.sh)
 WEFT_GRPC_CHAIN=$(scripts/grpc-go.sh)/chain
 export WEFT_GRPC_CHAIN
 unset WEFT_ENVOY
@@ -43,7 +40,7 @@ for load in "${loads[@]}"; do
 done
 
 # A sparse profile leaves out the functions that have not run, so the compiler does not take them for rare ones.
-stored=controlplane/cli/pgo/x86_64.profdata.zst
+stored=controlplane/cli/pgo/$(uname -m).profdata.zst
 "$llvm_profdata" merge --sparse --output="$counters/merged" "$counters"/*.profraw
-zstd --quiet --force -19 --long "$counters/merged" -o $stored
+zstd --quiet --force -19 --long "$counters/merged" -o "$stored"
 echo "wrote $stored"
