@@ -11,7 +11,7 @@ conda=
 case $name in
     cargo-deny) version=0.19.0 conda=hb17b654_0.conda:2fde7b941f0dbffabd1bbf73bd28bc7f68b122b3aa096fb8da26feca76000ce8 ;;
     cargo-nextest) version=0.9.132 conda=hb17b654_0.conda:a77214b86490ccf69d3f3fe90cdd25fb537d9b55a717b9ba86cc1b7ade0e45a1 ;;
-    cargo-llvm-cov) version=0.8.5 conda=hdab8a38_0.conda:da399bcf921a37f53f7aa0ef35fe4b82c823356f43b8f5c1f5279067401cfaa4 ;;
+    cargo-llvm-cov) version=0.9.4 ;;
     mdbook) version=0.5.2 conda=hb17b654_0.conda:2657d098213214b835a905e8fadb4e07420e74743462e3fa8951c5b7cc6e1947 ;;
     cargo-fuzz) version=0.13.2 ;;
     cargo-cyclonedx) version=0.5.10 ;;
