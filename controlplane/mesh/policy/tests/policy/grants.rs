@@ -29,10 +29,12 @@ proptest! {
             permissions.retain(|one| one.action == Some(Action::Allow) && !one.has_additions());
             Grant { from: one.source.clone(), to: DESTINATION.into(), permissions, ..Grant::default() }.intention(1, 1)
         });
-        let (all, terms) = (Vec::from_iter(grants.chain(case.intentions.clone())), case.terms);
+        let all = Vec::from_iter(grants.chain(case.intentions.clone()));
+        let terms = case.terms;
         let compiled = compile(&all, terms, DOMAIN);
         for (name, request) in SOURCES.iter().zip(requests.iter().cycle()) {
-            let (source, request) = (&(*name).into(), terms.protocol.is_http().then_some(request));
+            let source = &(*name).into();
+            let request = terms.protocol.is_http().then_some(request);
             let action = decide(&all, terms, source, request);
             prop_assert_eq!(evaluate(&compiled, &service_id(name, "dc1", DOMAIN), request), action);
             if action == Action::Deny {
