@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::access_log::Entry;
 use crate::http1::head::{Head, add, remove, set, set_path};
-use crate::routes::{Action, Forward, HeaderChanges, PathRewrite, Route, WeightedCluster};
+use crate::routes::{Action, AppendAction, Forward, HeaderChanges, PathRewrite, Route, WeightedCluster};
 
 /// The changes that a route and its selected cluster make in a request and its response.
 pub(super) struct RouteChanges {
@@ -108,9 +108,7 @@ pub(super) fn change<'c>(
     changes: impl Iterator<Item = &'c HeaderChanges>,
     entry: &Entry<'_>,
 ) {
-    use weft_proto::envoy::core::header_value_option::HeaderAppendAction::{
-        AddIfAbsent, AppendIfExistsOrAdd, OverwriteIfExists, OverwriteIfExistsOrAdd,
-    };
+    use AppendAction::{AddIfAbsent, AppendIfExistsOrAdd, OverwriteIfExists, OverwriteIfExistsOrAdd};
 
     for changes in changes {
         for name in &changes.removed {
@@ -132,8 +130,6 @@ pub(super) fn change<'c>(
                 AppendIfExistsOrAdd => &mut to_add,
                 AddIfAbsent if current.header(&added.name).is_none() => &mut to_add,
                 OverwriteIfExists | AddIfAbsent => continue,
-                // An action of a newer Envoy is not known here.
-                _ => continue,
             };
             let value = added.value.value(&entry);
             if added.keeps_empty || !value.is_empty() {

@@ -36,9 +36,18 @@ pub(crate) struct AddedHeader {
     /// The name in lower case.
     pub(crate) name: String,
     pub(crate) value: HeaderFormat,
-    pub(crate) action: HeaderAppendAction,
+    pub(crate) action: AppendAction,
     /// The header is added even if its value is empty.
     pub(crate) keeps_empty: bool,
+}
+
+/// How an added header treats the values that the message already has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum AppendAction {
+    AppendIfExistsOrAdd,
+    AddIfAbsent,
+    OverwriteIfExistsOrAdd,
+    OverwriteIfExists,
 }
 
 /// The header changes that apply to a message, in the order in which they are made.
@@ -66,13 +75,15 @@ impl AddedHeader {
         if header.value.contains(['\r', '\n', '\0']) {
             return Err(format!("the value of the header {name} has a line end"));
         }
-        let action = HeaderAppendAction::try_from(wire.append_action);
-        Ok(Some(Self {
-            value: HeaderFormat::parse(&header.value),
-            action: action.map_err(|_| format!("the header {name} has an unknown append_action"))?,
-            keeps_empty: wire.keep_empty_value,
-            name,
-        }))
+
+        let action = match HeaderAppendAction::try_from(wire.append_action) {
+            Ok(HeaderAppendAction::AppendIfExistsOrAdd) => AppendAction::AppendIfExistsOrAdd,
+            Ok(HeaderAppendAction::AddIfAbsent) => AppendAction::AddIfAbsent,
+            Ok(HeaderAppendAction::OverwriteIfExistsOrAdd) => AppendAction::OverwriteIfExistsOrAdd,
+            Ok(HeaderAppendAction::OverwriteIfExists) => AppendAction::OverwriteIfExists,
+            Ok(_) | Err(_) => return Err(format!("the header {name} has an unknown append_action")),
+        };
+        Ok(Some(Self { value: HeaderFormat::parse(&header.value), action, keeps_empty: wire.keep_empty_value, name }))
     }
 }
 
@@ -105,6 +116,15 @@ mod tests {
             assert!(add(key, value).is_err(), "{key:?}: {value:?}");
         }
         assert!(HeaderChanges::read(&[], &[]).is_ok_and(|changes| changes.is_none()));
+    }
+
+    #[test]
+    fn an_unknown_append_action_is_rejected() {
+        let header = message!(HeaderValue { key: "x-caller".to_owned() });
+        let added = message!(HeaderValueOption { header: Some(header), append_action: 4 });
+
+        let fault = HeaderChanges::read(&[added], &[]).unwrap_err();
+        assert_eq!(fault, "the header x-caller has an unknown append_action");
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub(crate) use criteria::Random;
 pub(crate) use fault::InjectedFaults;
 pub(crate) use forward::{Forward, WeightedCluster, takes_websockets};
 pub(crate) use hash_policy::{HashPolicy, RequestHash, hash_of_source};
-pub(crate) use header_changes::HeaderChanges;
+pub(crate) use header_changes::{AppendAction, HeaderChanges};
 pub(crate) use host::Host;
 pub(crate) use mirror::Mirror;
 pub(crate) use retry::{RetryPolicy, RetryReason};
