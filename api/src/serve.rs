@@ -10,10 +10,8 @@ use std::time::Duration;
 
 use axum::body::Body;
 use futures::FutureExt as _;
-use futures::future::{Either, ready};
 pub use handshake::{Handshake, PlainText};
-use http::header::CONNECTION;
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use http::{Method, Version};
 pub use per_address::{ConnectionLimit, ConnectionPermit, PerAddress};
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use weft_host::forwarded::Caller;
@@ -114,37 +112,16 @@ pub async fn serve_unix(
 /// The handler of one connection, which holds its permit. `client` is `None` on a Unix socket.
 fn handler(router: &Router, limits: &Limits, client: Option<(IpAddr, ConnectionPermit)>) -> Handler {
     let router = router.clone();
-    let head_max_bytes = limits.head_max_bytes.max(HEAD_LEAST_BYTES);
-    Handler::new(move |mut request| {
-        // In HTTP/1, hyper accepts a head above its limit if one read has brought the rest of it.
-        if request.version() != Version::HTTP_2 && head_bytes(&request) > head_max_bytes {
-            return Either::Left(ready(Ok(head_too_large())));
-        }
-
+    let handler = Handler::new(move |mut request| {
         if let Some((address, _permit)) = &client {
             request.extensions_mut().insert(Caller(address.to_canonical()));
         }
         // hyper leaves the body of a response to `HEAD` out only in HTTP/1.
         let drops_body = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
         let answer = router.answer(request.map(Body::new));
-        Either::Right(
-            answer.map(move |response| Ok(if drops_body { response.map(|_| Body::empty()) } else { response })),
-        )
-    })
-}
-
-/// The size of a request's target and headers, without the separators.
-fn head_bytes<B>(request: &Request<B>) -> usize {
-    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
-    let headers: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
-    target + headers
-}
-
-fn head_too_large() -> Response<Body> {
-    let mut response = Response::new(Body::empty());
-    *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
-    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-    response
+        answer.map(move |response| Ok(if drops_body { response.map(|_| Body::empty()) } else { response }))
+    });
+    handler.with_head_limit(limits.head_max_bytes.max(HEAD_LEAST_BYTES))
 }
 
 fn builder(limits: &Limits) -> Builder {

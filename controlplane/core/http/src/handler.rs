@@ -3,10 +3,11 @@
 use std::convert::Infallible;
 
 use axum::body::{Bytes, HttpBody};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use futures::{FutureExt as _, TryFutureExt as _};
 use hyper::body::Incoming;
-use hyper::{Request, Response};
+use hyper::header::{CONNECTION, HeaderValue};
+use hyper::{Request, Response, StatusCode, Version};
 use tower::{Service, ServiceExt as _};
 
 use crate::{Body, BoxError, grpc};
@@ -48,6 +49,18 @@ impl Handler {
             tokio::time::timeout(limit, answer).unwrap_or_else(|_| Ok(grpc::expired())).boxed()
         }))
     }
+
+    /// Refuses an HTTP/1 request whose target and headers exceed the limit. hyper's `max_buf_size` is not exact: it lets
+    /// a larger head pass if one read has brought the rest of it.
+    #[must_use]
+    pub fn with_head_limit(self, max_bytes: usize) -> Self {
+        Self(Box::new(move |request| {
+            if request.version() != Version::HTTP_2 && head_bytes(&request) > max_bytes {
+                return ready(Ok(head_too_large())).boxed();
+            }
+            self.0(request)
+        }))
+    }
 }
 
 impl hyper::service::Service<Request<Incoming>> for Handler {
@@ -58,4 +71,18 @@ impl hyper::service::Service<Request<Incoming>> for Handler {
     fn call(&self, request: Request<Incoming>) -> Answer {
         self.0(request)
     }
+}
+
+/// The size of a request's target and headers, without the separators.
+fn head_bytes(request: &Request<Incoming>) -> usize {
+    let target = request.uri().path_and_query().map_or(0, |target| target.as_str().len());
+    let headers: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    target + headers
+}
+
+fn head_too_large() -> Response<Body> {
+    let mut response = Response::new(Body::empty());
+    *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    response
 }

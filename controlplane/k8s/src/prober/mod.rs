@@ -117,6 +117,7 @@ async fn connection(stream: TcpStream, probes: Arc<[Probe]>, _client: Arc<()>) {
         let probes = Arc::clone(&probes);
         async move { Ok(answer(&probes, pod.ip().to_canonical(), request).await?) }
     });
+    let handler = handler.with_head_limit(HEAD_BYTES_MAX);
     // The errors of a connection are those of its client.
     let _ = weft_http::serve_connection(&builder, Box::new(stream), handler, Stop::never()).await;
 }
@@ -194,6 +195,26 @@ mod tests {
             client.read_to_string(&mut response).await.unwrap();
             assert_eq!(response.split(' ').nth(1).unwrap_or_default(), status, "{probe:?} at {path}");
             assert!(!response.contains("private") && !response.contains("location"), "{response}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_head_above_the_limit_runs_no_probe() {
+        let probe = Probe { port: application("127.0.0.1").await, path: "/ok".to_owned(), ..Probe::default() };
+        for (size, is_answered) in
+            [(HEAD_BYTES_MAX / 2, true), (HEAD_BYTES_MAX, false), (HEAD_BYTES_MAX * 3 / 2, false)]
+        {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+            let request = format!("GET /ok HTTP/1.1\r\nhost: pod\r\nx-large: {}\r\n\r\n", "x".repeat(size));
+            client.write_all(request.as_bytes()).await.unwrap();
+            tokio::spawn(serve(listener, [probe.clone()].into()));
+
+            // If the prober has not read the whole request, a reset follows its response.
+            let mut response = Vec::new();
+            let _ = client.read_to_end(&mut response).await;
+            let status = if is_answered { "HTTP/1.1 200" } else { "HTTP/1.1 431" };
+            assert!(response.starts_with(status.as_bytes()), "{size}: {}", String::from_utf8_lossy(&response));
         }
     }
 
