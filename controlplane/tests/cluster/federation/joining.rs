@@ -131,6 +131,37 @@ async fn joining_destroys_no_entry_of_a_datacenter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_former_leader_forgets_why_it_could_not_join() {
+    let mut cluster = Cluster::start(0);
+    cluster.add(datacenter(&cluster, 1, "dc1", ""));
+    let members: Vec<_> = (2..=4).map(|number| cluster.address(number)).collect();
+    for number in 2..=4 {
+        let setup = datacenter(&cluster, number, "dc2", "");
+        cluster.add(Setup { expect: 3, retry_join: members.clone(), ..setup });
+    }
+    cluster.servers[1].wait_healthy(3).await;
+    cluster.servers[1].put("/v1/config", &defaults("own", "http").to_string()).await;
+
+    for server in &mut cluster.servers[1..] {
+        server.kill();
+        server.setup.more.extend(["--hcl", "primary_datacenter = \"dc1\""].map(str::to_owned));
+    }
+    for server in &mut cluster.servers[1..] {
+        server.restart();
+    }
+    cluster.servers[1].wait_healthy(3).await;
+
+    let former = &cluster.servers[cluster.leader(1).await];
+    until_problem(former, "stays independent").await;
+    weft(former, "operator raft transfer-leader").await.unwrap();
+    until_ok("the join", 20 * SECOND, async || weft(former, "datacenter join --discard").await).await;
+
+    for server in &cluster.servers[1..] {
+        until(server, "/v1/weft/datacenters?stale", |overview| overview["Problems"] == json!([])).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_import_is_planned_and_opens_nothing_unless_it_joins() {
     let mut cluster = Cluster::start(0);
     cluster.add(datacenter(&cluster, 1, "dc1", ""));

@@ -36,6 +36,10 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 /// The time limit for the primary to use up a join token.
 const JOIN_MAX: Duration = Duration::from_secs(10);
 
+/// The settings by which problems of the leader's attempts to join are named.
+const PRIMARY_SETTING: &str = "primary_datacenter";
+const TOKEN_SETTING: &str = "primary_token_file";
+
 impl Datacenters {
     /// Stays in contact with the datacenters at `retry_join_wan` and `primary_gateways`, and follows the primary.
     /// Runs forever.
@@ -120,14 +124,19 @@ impl Datacenters {
         loop {
             let state = registry.store.current();
             if !is_unjoined(&state) {
+                self.report(PRIMARY_SETTING, Ok(()));
                 changes.changed().await;
                 continue;
             }
+
             // A datacenter without a CA gets its place together with its first root.
             let is_due = registry.raft.leads() && StateView::new(&state).ca().is_some();
+            let mut outcome = Ok(());
             if is_due && let Some(op) = follow_configuration(&state, registry.name(), None) {
-                self.report("primary_datacenter", registry.propose(op).await);
+                outcome = registry.propose(op).await;
             }
+            self.report(PRIMARY_SETTING, outcome);
+
             sleep_until(weft_tasks::next_tick(LEADER_CHECK)).await;
         }
     }
@@ -140,6 +149,9 @@ impl Datacenters {
         let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
         loop {
             if !registry.raft.leads() || registry.own().is_err() {
+                // A former leader makes no further attempt, so it would never learn that a problem has ended.
+                self.report(PRIMARY_SETTING, Ok(()));
+                self.report(TOKEN_SETTING, Ok(()));
                 sleep_until(weft_tasks::next_tick(LEADER_CHECK)).await;
                 continue;
             }
@@ -155,14 +167,14 @@ impl Datacenters {
                 }
                 None => Ok(()),
             };
-            self.report("primary_datacenter", joined);
+            self.report(PRIMARY_SETTING, joined);
 
             // The token is presented until the primary is known, unless this datacenter follows another primary.
             let is_wanted = is_independent(&state) || state.place().is_some_and(|place| place.primary == *primary);
             if let Some(token) = &registry.config.token {
                 let is_needed = is_wanted && !is_obsolete && !registry.others().contains_key(primary);
                 let presented = if is_needed { present(registry, token).await } else { Ok(()) };
-                self.report("primary_token_file", presented);
+                self.report(TOKEN_SETTING, presented);
             }
 
             sleep(backoff.pause()).await;
