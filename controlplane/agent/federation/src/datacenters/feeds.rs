@@ -73,8 +73,11 @@ impl Datacenters {
             };
             let (is_federated, wanted, topics, planning_time) = Queue::Duties.run(plan).await;
 
-            // Dropping the task of a stream closes the stream.
-            for (stream, _) in tasks.extract_if(.., |stream, _| !wanted.contains(stream)) {
+            // A stream closes with its task. Until the task has ended, it can still report a problem.
+            let unwanted = Vec::from_iter(tasks.extract_if(.., |stream, _| !wanted.contains(stream)));
+            for (stream, task) in unwanted {
+                task.abort();
+                drop(task.await);
                 self.report(&stream.subject(), Ok(()));
             }
             for stream in wanted {
