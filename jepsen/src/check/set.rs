@@ -41,6 +41,9 @@ impl Checker for Set {
                 unread = Some(format!("the set {key} was not read on every server at the end, only on {read_on:?}"));
             }
             findings.extend(reads.iter().flat_map(|read| compare(&added, read)));
+
+            let lookups = ops.iter().filter(|op| op.call() == "contains" && op.key == key);
+            findings.extend(lookups.filter_map(|lookup| missed(&added, lookup)));
         }
         // The loss of an element on one server is a violation, even if another server was not read.
         if let Some(why) = unread
@@ -78,6 +81,18 @@ impl Added {
         }
         added
     }
+}
+
+/// Reports a lookup that has not found an element which was acknowledged before the lookup began.
+fn missed(added: &Added, lookup: &Op) -> Option<Finding> {
+    let element = lookup.input.as_u64()?;
+    let acked_ns = *added.acked.get(&element)?;
+    if lookup.ok() != Some(&Value::Bool(false)) || acked_ns >= lookup.invoke_ns {
+        return None;
+    }
+
+    let text = format!("the element {element} is lost on {}", lookup.server);
+    Some(Finding::new("lost", &lookup.key, text, [added.all[&element], lookup.index]))
 }
 
 fn compare(added: &Added, read: &Op) -> Vec<Finding> {
@@ -151,6 +166,22 @@ mod tests {
         assert_eq!(anomalies(&run(&mut script.clone(), json!([1, 1]))), ["duplicated"]);
         assert_eq!(anomalies(&run(&mut script.clone(), json!([1, 2]))), ["refused-yet-there"]);
         assert_eq!(anomalies(&run(&mut script, json!([1, 3, "x"]))), ["refused-yet-there", "phantom"]);
+    }
+
+    #[test]
+    fn a_lookup_shows_a_loss_although_no_server_is_read_at_the_end() {
+        let verdict = |begin, element, is_found| {
+            let mut script = Script::default();
+            script.ok(0, 5, "set.add", "own", json!(1), json!(true));
+            script.info(6, "set.add", "own", json!(2));
+            script.ok(begin, 20, "set.contains", "own", json!(element), json!(is_found));
+            Set.check(&script.run(&["s1"]))
+        };
+
+        assert_eq!(anomalies(&verdict(10, 1, false)), ["lost"]);
+        assert!(matches!(verdict(10, 1, true), Verdict::Unknown(_)));
+        assert!(matches!(verdict(3, 1, false), Verdict::Unknown(_)));
+        assert!(matches!(verdict(10, 2, false), Verdict::Unknown(_)));
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! Workload W2: sets. Every element is added once, as a separate key or by compare-and-set to a shared list. At the end
-//! all elements are read from every server.
+//! all elements are read from every server. Separate keys are also looked up soon after they were added, because servers
+//! that have lost writes may not be running at the end.
 
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use rand::RngExt;
 use serde_json::Value;
 
@@ -16,12 +19,18 @@ use super::store::{Entry, Guard, Mode, Store};
 /// The number of elements after which a shared list is replaced, so that reads stay cheap.
 const LIST_LEN: usize = 200;
 
+/// The number of later elements that are acknowledged before an element is looked up. So the last elements before an
+/// outage are looked up after it.
+const LOOKUP_LAG: usize = 50;
+
 /// The workload `set`, on the KV store of the system under test.
 pub struct SetWorkload {
     store: Box<dyn Store>,
     concurrency: Concurrency,
     next: AtomicU64,
     list: AtomicU64,
+    /// The acknowledged separate keys that have not been looked up, oldest first.
+    unconfirmed: Mutex<VecDeque<u64>>,
 }
 
 impl SetWorkload {
@@ -29,15 +38,33 @@ impl SetWorkload {
     #[must_use]
     pub fn new(store: Box<dyn Store>) -> Self {
         let concurrency = Concurrency { workers: 6, pause: Duration::from_millis(40) };
-        Self { store, concurrency, next: AtomicU64::new(1), list: AtomicU64::new(0) }
+        Self { store, concurrency, next: AtomicU64::new(1), list: AtomicU64::new(0), unconfirmed: Mutex::default() }
     }
 
     async fn add_own(&self, session: &mut Session) {
         let element = self.next.fetch_add(1, Ordering::Relaxed);
         let pending = session.invoke("set.add", "own", Value::from(element));
-        let key = format!("set/own/{element}");
-        let completion = self.store.put(session, &key, element.to_string(), Guard::Always).await;
-        completion.end(session, pending, |done| Value::from(*done));
+        let completion = self.store.put(session, &own_key(element), element.to_string(), Guard::Always).await;
+
+        if completion.end(session, pending, |done| Value::from(*done)) == Some(true) {
+            self.unconfirmed.lock().push_back(element);
+            self.look_up_oldest(session).await;
+        }
+    }
+
+    async fn look_up_oldest(&self, session: &mut Session) {
+        let Some(element) = self.take_due() else { return };
+
+        let pending = session.invoke("set.contains", "own", Value::from(element));
+        let completion = self.store.get(session, &own_key(element), Mode::Default).await;
+        if completion.end(session, pending, |found| Value::from(found.is_some())).is_none() {
+            self.unconfirmed.lock().push_front(element);
+        }
+    }
+
+    fn take_due(&self) -> Option<u64> {
+        let mut unconfirmed = self.unconfirmed.lock();
+        if unconfirmed.len() > LOOKUP_LAG { unconfirmed.pop_front() } else { None }
     }
 
     async fn add_shared(&self, session: &mut Session) {
@@ -67,6 +94,10 @@ impl SetWorkload {
         let completion = self.store.list(session, &format!("set/{what}/"), mode).await;
         completion.end(session, pending, |entries| show(entries)).is_some()
     }
+}
+
+fn own_key(element: u64) -> String {
+    format!("set/own/{element}")
 }
 
 /// All elements of a set in the order of the response, including duplicates. Text that is not a number stays text.
