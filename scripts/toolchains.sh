@@ -66,6 +66,9 @@ fetch_node() {
         libuv-1.52.1-h280c20c_1.conda:67761d0206f84140047a367eaf9befe03a7e157a29ee25aee0047b40801cc6b6 \
         openssl-3.6.5-h781a0a9_0.conda:9c1533f1cf784f0e250919c0c9762d0b0e6bc727a79290ffb7cea1ceca1d038c \
         zstd-1.5.7-hb78ec9c_7.conda:47d682b9f6d6ec9eb1a6e6c3e75ea6273e899e78fb7fc59f81d39745009fbc60
+
+    # The programs of these libraries would hide the machine's own, and this `openssl` cannot find its configuration.
+    find "$1/bin" -mindepth 1 ! -name node ! -name npm ! -name npx -delete
 }
 
 fetch_java() {
