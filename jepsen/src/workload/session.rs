@@ -75,6 +75,12 @@ impl Session {
         self.client.server()
     }
 
+    /// Whether a server belongs to the worker's datacenter.
+    #[must_use]
+    pub fn shares_datacenter_with(&self, server: &str) -> bool {
+        self.connect.datacenter_of(server) == self.connect.datacenter_of(self.server())
+    }
+
     /// The worker's current process id in the history.
     #[must_use]
     pub fn process(&self) -> u64 {

@@ -30,7 +30,13 @@ pub struct SetWorkload {
     next: AtomicU64,
     list: AtomicU64,
     /// The acknowledged separate keys that have not been looked up, oldest first.
-    unconfirmed: Mutex<VecDeque<u64>>,
+    unconfirmed: Mutex<VecDeque<Added>>,
+}
+
+/// An element, and the server that has acknowledged it.
+struct Added {
+    element: u64,
+    server: String,
 }
 
 impl SetWorkload {
@@ -47,24 +53,31 @@ impl SetWorkload {
         let completion = self.store.put(session, &own_key(element), element.to_string(), Guard::Always).await;
 
         if completion.end(session, pending, |done| Value::from(*done)) == Some(true) {
-            self.unconfirmed.lock().push_back(element);
+            self.unconfirmed.lock().push_back(Added { element, server: session.server().to_owned() });
             self.look_up_oldest(session).await;
         }
     }
 
     async fn look_up_oldest(&self, session: &mut Session) {
-        let Some(element) = self.take_due() else { return };
+        let Some(added) = self.take_due(session) else { return };
+        let element = added.element;
 
         let pending = session.invoke("set.contains", "own", Value::from(element));
         let completion = self.store.get(session, &own_key(element), Mode::Default).await;
         if completion.end(session, pending, |found| Value::from(found.is_some())).is_none() {
-            self.unconfirmed.lock().push_front(element);
+            self.unconfirmed.lock().push_front(added);
         }
     }
 
-    fn take_due(&self) -> Option<u64> {
+    /// The oldest element of the worker's datacenter, since each datacenter has a KV store of its own.
+    fn take_due(&self, session: &Session) -> Option<Added> {
         let mut unconfirmed = self.unconfirmed.lock();
-        if unconfirmed.len() > LOOKUP_LAG { unconfirmed.pop_front() } else { None }
+        if unconfirmed.len() <= LOOKUP_LAG {
+            return None;
+        }
+
+        let oldest = unconfirmed.iter().position(|added| session.shares_datacenter_with(&added.server))?;
+        unconfirmed.remove(oldest)
     }
 
     async fn add_shared(&self, session: &mut Session) {
