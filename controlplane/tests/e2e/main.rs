@@ -25,6 +25,7 @@ mod demo;
 mod detection;
 mod edges;
 mod enforced;
+mod envoy_exit;
 mod explained_paths;
 mod extensions;
 mod failing_instances;

@@ -31,8 +31,8 @@ const VARIABLE: &str = "WEFT_ENVOY_DRAIN";
 
 const POLL: Duration = Duration::from_millis(200);
 
-/// How often Envoy gets SIGINT before it is killed. While it starts, it may ignore that signal.
-const INTERRUPTS: usize = 25;
+/// The number of polls after the first SIGINT until Envoy is killed.
+const EXIT_POLLS: usize = 25;
 
 /// What the child process knows about its Envoy.
 #[derive(Debug, Serialize, Deserialize)]
@@ -122,14 +122,31 @@ impl Drain {
             eprintln!("==> Calls are still running {:?} after SIGTERM, and end now", self.grace_period);
         }
 
-        for signal in std::iter::repeat_n(Signal::INT, INTERRUPTS).chain([Signal::KILL]) {
-            let Some(envoy) = self.running_envoy() else { break };
-            if kill_process(envoy, signal).is_err() {
-                break;
+        self.stop().await;
+        Ok(DONE)
+    }
+
+    /// Interrupts Envoy, and kills it if it does not exit.
+    ///
+    /// While Envoy starts, it may ignore SIGINT, so the signal is repeated until Envoy has a handler for it. After that it
+    /// must not be repeated: Envoy removes the handler while it shuts down, and would die of the signal.
+    async fn stop(&self) {
+        let mut is_handled = false;
+        for _ in 0..EXIT_POLLS {
+            let Some(envoy) = self.running_envoy() else { return };
+            if !is_handled {
+                is_handled = self.has_signal("SigCgt:", Signal::INT) == Some(true);
+                if kill_process(envoy, Signal::INT).is_err() {
+                    return;
+                }
             }
             sleep(POLL).await;
         }
-        Ok(DONE)
+
+        if let Some(envoy) = self.running_envoy() {
+            // An error means that Envoy has just exited.
+            let _ = kill_process(envoy, Signal::KILL);
+        }
     }
 
     async fn until_terminated(&self) {
@@ -146,12 +163,17 @@ impl Drain {
 
     /// Whether Envoy has been sent the SIGTERM that it blocks. `None` if `/proc` does not say.
     fn is_sigterm_pending(&self) -> Option<bool> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
-        let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:"))?;
-        let pending = u64::from_str_radix(mask.trim(), 16).ok()?;
+        self.has_signal("ShdPnd:", Signal::TERM)
+    }
 
-        let sigterm_bit = 1 << (Signal::TERM.as_raw() - 1);
-        Some(pending & sigterm_bit != 0)
+    /// Whether a signal is in the set that Envoy's status in `/proc` shows under this label.
+    fn has_signal(&self, label: &str, signal: Signal) -> Option<bool> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid)).ok()?;
+        let mask = status.lines().find_map(|line| line.strip_prefix(label))?;
+        let signals = u64::from_str_radix(mask.trim(), 16).ok()?;
+
+        let bit = 1 << (signal.as_raw() - 1);
+        Some(signals & bit != 0)
     }
 
     /// Closes Envoy's listeners and waits until no call is running. Gives up with `None` if the admin interface does not answer.
