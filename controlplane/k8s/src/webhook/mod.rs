@@ -36,6 +36,8 @@ use crate::http::{Error, JSON, with_causes};
 /// A review of a change has two objects of up to 1.5 MiB.
 const REVIEW_BYTES_MAX: usize = 4 << 20;
 const LOGIN_BYTES_MAX: usize = 16 << 10;
+/// The target and the headers of an HTTP/1 request. This also bounds the buffer of each connection.
+const HEAD_BYTES_MAX: usize = 64 << 10;
 /// The number of reviews, and of logins, that are handled at the same time, which bounds their memory and their load on the API server.
 const REQUESTS_MAX: usize = 16;
 /// A client's requests wait while their bodies together would be larger than one review. Each counts at least this much.
@@ -136,8 +138,9 @@ async fn connection(server: Arc<Server>, budget: Arc<Semaphore>, acceptor: TlsAc
         let client = Arc::clone(&client);
         async move { Ok(response(client.0.answer(&client.1, request).await)) }
     });
+    let handler = handler.with_head_limit(HEAD_BYTES_MAX);
     let mut builder = weft_http::builder();
-    builder.http1().header_read_timeout(READ_TIMEOUT);
+    builder.http1().header_read_timeout(READ_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     builder.http2().max_concurrent_streams(STREAMS_MAX);
     let stop = Stop::when(sleep(CONNECTION_AGE_MAX), 3 * READ_TIMEOUT);
     // The errors of a connection are those of its client.

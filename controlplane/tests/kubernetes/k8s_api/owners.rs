@@ -38,6 +38,7 @@ async fn a_name_belongs_to_one_namespace() {
     let run = r#"kubectl -n owners-other run a --image a --overrides '{"spec": {"serviceAccountName": "db"}}'"#;
     assert!(try_sh(run).await.unwrap_err().contains(of_other));
     only_the_api_server_learns_of_other_tenants(&weft).await;
+    a_tenant_cannot_send_a_large_head(&weft).await;
 
     // The same installation as an earlier version has left it.
     sh("kubectl -n owners delete configmap owners-defaults; kubectl -n owners label secrets --all weft.internal/defaults-").await;
@@ -79,5 +80,14 @@ async fn only_the_api_server_learns_of_other_tenants(weft: &Installation) {
     }
     for path in ["/", "/compare/", "/compare/00000000000000000000000000000000"] {
         assert!(ask(path, "ServiceResolver", resolver("db")).await.contains("expected POST /mutate"));
+    }
+}
+
+async fn a_tenant_cannot_send_a_large_head(weft: &Installation) {
+    for (kib, expected) in [(60, "200"), (65, "431")] {
+        let curl = "curl -sk --http1.1 --noproxy '*' -o /dev/null -w '%{http_code}'";
+        let padding = "a".repeat(kib << 10);
+        let status = sh(&format!("{curl} -H 'x-padding: {padding}' https://{}/ready || true", weft.address)).await;
+        assert_eq!(status, expected, "{kib} KiB");
     }
 }
