@@ -72,6 +72,25 @@ async fn a_token_lets_one_datacenter_join_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn followers_report_a_token_that_was_not_accepted() {
+    let mut cluster = Cluster::start(0);
+    cluster.add(with_token(&cluster, 1, "dc1", "").await);
+    cluster.servers[0].put("/v1/config", &defaults("web", "http").to_string()).await;
+    let outdated = weft(&cluster.servers[0], "datacenter token --for dc2 --ttl 1ms").await.unwrap();
+
+    let more = with_token(&cluster, 2, "dc2", &outdated).await.more;
+    let members: Vec<_> = (2..=4).map(|number| cluster.address(number)).collect();
+    for number in 2..=4 {
+        cluster.add(Setup { expect: 3, retry_join: members.clone(), more: more.clone(), ..cluster.alone(number) });
+    }
+    cluster.servers[1].wait_healthy(3).await;
+
+    for server in &cluster.servers[1..] {
+        until_problem(server, "primary_token_file: ").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn datacenters_that_do_not_fit_are_refused() {
     let mut cluster = federation(2, "").await;
     let net = cluster.subnet();
@@ -131,7 +150,7 @@ async fn joining_destroys_no_entry_of_a_datacenter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_former_leader_forgets_why_it_could_not_join() {
+async fn all_servers_report_a_refused_join_until_it_is_done() {
     let mut cluster = Cluster::start(0);
     cluster.add(datacenter(&cluster, 1, "dc1", ""));
     let members: Vec<_> = (2..=4).map(|number| cluster.address(number)).collect();
@@ -151,8 +170,11 @@ async fn a_former_leader_forgets_why_it_could_not_join() {
     }
     cluster.servers[1].wait_healthy(3).await;
 
+    for server in &cluster.servers[1..] {
+        until_problem(server, "stays independent").await;
+    }
+
     let former = &cluster.servers[cluster.leader(1).await];
-    until_problem(former, "stays independent").await;
     weft(former, "operator raft transfer-leader").await.unwrap();
     until_ok("the join", 20 * SECOND, async || weft(former, "datacenter join --discard").await).await;
 

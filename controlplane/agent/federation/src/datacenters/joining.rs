@@ -15,7 +15,7 @@ use weft_calls::Call;
 use weft_model::secret::Secret;
 use weft_model::{Datacenter, Topic};
 use weft_settings::JoinToken;
-use weft_state::{OwnData, StateView};
+use weft_state::{OwnData, State, StateView};
 
 use super::introduction::{Introduction, IntroductionGreeting};
 use super::registry::{Registry, follow_configuration, is_independent, is_unjoined};
@@ -157,28 +157,66 @@ impl Datacenters {
             }
 
             let state = registry.store.current();
-            let is_obsolete = state
-                .detachment()
-                .is_some_and(|left| left.used_token == self.configured_token() || registry.config.token.is_none());
             let joined = match follow_configuration(&state, registry.name(), Some(primary)) {
                 Some(op) => registry.propose(op).await,
-                None if is_independent(&state) && !is_obsolete => {
-                    Err(refusal(primary, StateView::new(&state).own_data()))
-                }
-                None => Ok(()),
+                None => self.refusal_to_join(&state, primary).map_or(Ok(()), Err),
             };
             self.report(PRIMARY_SETTING, joined);
 
-            // The token is presented until the primary is known, unless this datacenter follows another primary.
-            let is_wanted = is_independent(&state) || state.place().is_some_and(|place| place.primary == *primary);
-            if let Some(token) = &registry.config.token {
-                let is_needed = is_wanted && !is_obsolete && !registry.others().contains_key(primary);
-                let presented = if is_needed { present(registry, token).await } else { Ok(()) };
-                self.report(TOKEN_SETTING, presented);
-            }
+            let presented = match self.pending_token(&state, primary) {
+                Some(token) => present(registry, token).await,
+                None => Ok(()),
+            };
+            self.report(TOKEN_SETTING, presented);
 
             sleep(backoff.pause()).await;
         }
+    }
+
+    /// On a follower: the problems of the join that the state shows. Only the leader knows why an attempt has failed.
+    pub(super) fn join_problems_on_follower(&self, state: &State) -> Vec<String> {
+        let registry = self.registry();
+        let Some(primary) = registry.configured_primary() else { return Vec::new() };
+
+        // After a detachment, the outcome depends on the leader's token, which may differ from this server's.
+        if registry.raft.leads() || registry.own().is_err() || state.detachment().is_some() {
+            return Vec::new();
+        }
+
+        let mut problems = Vec::new();
+        if follow_configuration(state, registry.name(), Some(primary)).is_none()
+            && let Some(why) = self.refusal_to_join(state, primary)
+        {
+            problems.push(format!("{PRIMARY_SETTING}: {why}"));
+        }
+        if self.pending_token(state, primary).is_some() {
+            problems.push(format!(
+                "{TOKEN_SETTING}: {primary} has not accepted the join token yet; the leader's log has the reason"
+            ));
+        }
+
+        problems
+    }
+
+    /// Why this datacenter stays independent, given that no write would make it follow the configured primary.
+    fn refusal_to_join(&self, state: &State, primary: &Datacenter) -> Option<String> {
+        let is_refused = is_independent(state) && !self.is_join_obsolete(state);
+        is_refused.then(|| refusal(primary, StateView::new(state).own_data()))
+    }
+
+    /// The join token, which is presented until the primary is known, unless this datacenter follows another primary.
+    fn pending_token(&self, state: &State, primary: &Datacenter) -> Option<&JoinToken> {
+        let registry = self.registry();
+        let token = registry.config.token.as_ref()?;
+        let is_wanted = is_independent(state) || state.place().is_some_and(|place| place.primary == *primary);
+        let is_needed = is_wanted && !self.is_join_obsolete(state) && !registry.others().contains_key(primary);
+        is_needed.then_some(token)
+    }
+
+    /// Whether this datacenter has left the federation that its configuration still names.
+    fn is_join_obsolete(&self, state: &State) -> bool {
+        let has_no_token = self.registry().config.token.is_none();
+        state.detachment().is_some_and(|left| left.used_token == self.configured_token() || has_no_token)
     }
 }
 

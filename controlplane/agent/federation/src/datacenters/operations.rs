@@ -41,6 +41,7 @@ impl weft_host::Datacenters for Datacenters {
         let state = self.registry().store.current();
         let mut problems: Vec<_> =
             self.0.problems.lock().iter().map(|(subject, why)| format!("{subject}: {why}")).collect();
+        problems.extend(self.join_problems_on_follower(&state));
 
         let has_revived = |name: &Datacenter| self.link(name).is_some_and(|link| link.revived() > 0);
         if state.revived().len() > 0 || state.other_members().iter().any(has_revived) {
