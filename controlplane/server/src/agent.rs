@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 use weft_host::Reload;
@@ -14,7 +15,7 @@ use weft_settings::{ClusterConfig, Config};
 use crate::app::Agent;
 use crate::log::{self, Logging};
 use crate::pid_file::PidFile;
-use crate::{banner, systemd};
+use crate::{banner, runtime, systemd};
 
 /// How long an idle thread of the blocking pool lives. A burst of long work adds threads, and each keeps about 1 MiB in its
 /// own heap. With tokio's default of ten seconds, a busy server would keep all threads of its largest burst.
@@ -45,8 +46,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
 
     weft_tasks::align_ticks();
     let thread = std::thread::Builder::new().name("agent".to_owned()).spawn(move || {
-        let runtime =
-            tokio::runtime::Builder::new_multi_thread().thread_keep_alive(IDLE_THREAD_LIFETIME).enable_all().build()?;
+        let runtime = runtime::start(Builder::new_multi_thread().thread_keep_alive(IDLE_THREAD_LIFETIME))?;
         runtime.block_on(serve(config, log))
     })?;
     // The panic hook has already reported the panic.

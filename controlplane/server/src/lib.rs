@@ -34,6 +34,7 @@ mod pid_file;
 pub mod preflight;
 mod proxy_runtime;
 mod reload;
+mod runtime;
 mod self_registration;
 pub mod snapshot_lint;
 mod sweeps;

@@ -8,6 +8,8 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 use weft_calls::Handlers;
 
+use crate::runtime;
+
 /// How long the threads may take to finish their current work when the runtime ends.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
 
@@ -21,12 +23,8 @@ pub(crate) struct ProxyRuntime {
 impl ProxyRuntime {
     pub(crate) fn start() -> io::Result<Self> {
         // The blocking threads sign certificates: more of them would take the cores from Raft.
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let runtime = Builder::new_multi_thread()
-            .max_blocking_threads(cores.max(2))
-            .thread_name("proxies")
-            .enable_all()
-            .build()?;
+        let mut builder = Builder::new_multi_thread();
+        let runtime = runtime::start(builder.max_blocking_threads(runtime::workers()).thread_name("proxies"))?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(Box::new(runtime)) })
     }
 
