@@ -132,8 +132,8 @@ async fn read(route: &Route, shared: &ResponseCache, call: &ApiCall, view: View,
 /// Runs a handler in its own task, so that a write completes even if the client disconnects.
 pub(super) async fn complete(trail: Trail, task: futures::future::BoxFuture<'static, ApiResult>) -> ApiResult {
     let task = task.inspect(move |result| trail.handled(result));
-    tokio::spawn(task).await.unwrap_or_else(|failure| {
-        error!(%failure, "a request handler panicked or was aborted");
+    weft_tasks::unless_cancelled(tokio::spawn(task)).await.unwrap_or_else(|failure| {
+        error!(%failure, "a request handler panicked");
         Err(ApiError::failed("internal error"))
     })
 }

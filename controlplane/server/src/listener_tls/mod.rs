@@ -117,7 +117,7 @@ impl TlsListener {
         loop {
             tokio::time::sleep(REFRESH).await;
             let listener = Arc::clone(&self);
-            let refreshed = tokio::task::spawn_blocking(move || listener.refresh()).await;
+            let refreshed = weft_tasks::spawn_blocking(move || listener.refresh()).await;
             if let Err(error) = refreshed.unwrap_or_else(|error| Err(error.into())) {
                 tracing::error!("cannot reload the certificates, keeping the former ones: {error:#}");
             }

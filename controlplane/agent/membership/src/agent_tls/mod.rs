@@ -329,7 +329,7 @@ impl PeerTls {
         loop {
             clock.sleep(REFRESH).await;
             let refreshing = Arc::clone(&peer_tls);
-            let refreshed = tokio::task::spawn_blocking(move || refreshing.refresh()).await;
+            let refreshed = weft_tasks::spawn_blocking(move || refreshing.refresh()).await;
             if let Err(error) = refreshed.unwrap_or_else(|error| Err(error.into())) {
                 tracing::error!("cannot renew the certificate of the server port, keeping the former one: {error:#}");
             }
