@@ -28,6 +28,8 @@ struct Operation {
     verb: String,
     template: String,
     parameters: BTreeSet<String>,
+    /// The cases that call it. There is at least one.
+    cases: Vec<Case>,
 }
 
 struct Walk<'a> {
@@ -40,7 +42,7 @@ struct Walk<'a> {
 async fn each_parameter_of_each_endpoint_changes_the_result_or_is_refused() {
     let mut site = Site::start().await;
     let cases = Cases::read();
-    let operations = operations(&site.agent.get("/v1/openapi.json").await);
+    let operations = operations(&site.agent.get("/v1/openapi.json").await, &cases.cases);
     exceptions::assert_known(|subject, name| {
         name.starts_with("--") || operations.iter().any(|it| it.name() == subject && it.parameters.contains(name))
     });
@@ -62,7 +64,7 @@ async fn each_parameter_of_each_endpoint_changes_the_result_or_is_refused() {
     assert!(faults.is_empty(), "{}:\n{}", entrance.role, faults.join("\n"));
 }
 
-fn operations(document: &Value) -> Vec<Operation> {
+fn operations(document: &Value, cases: &[Case]) -> Vec<Operation> {
     let name = |parameter: &Value| {
         let shared = parameter["$ref"].as_str().and_then(|place| document.pointer(&place[1..]));
         let parameter = shared.unwrap_or(parameter);
@@ -80,8 +82,17 @@ fn operations(document: &Value) -> Vec<Operation> {
             if parameters.contains("ns") {
                 parameters.insert("partition".to_owned());
             }
-            operations.push(Operation { verb: verb.to_uppercase(), template: template.clone(), parameters });
+            let verb = verb.to_uppercase();
+            operations.push(Operation { verb, template: template.clone(), parameters, cases: Vec::new() });
         }
+    }
+
+    for case in cases {
+        let position = Operation::position_of(&case.request, &operations);
+        operations[position].cases.push(case.clone());
+    }
+    for operation in &mut operations {
+        operation.cases.push(operation.plain_case());
     }
     operations
 }
@@ -92,15 +103,15 @@ impl Operation {
     }
 
     /// The operation that a request calls. A fixed segment of a path wins over a parameter.
-    fn of<'a>(request: &Request, all: &'a [Self]) -> &'a Self {
+    fn position_of(request: &Request, all: &[Self]) -> usize {
         let segments = || request.path().split('/');
-        let fitting = all.iter().filter(|operation| {
+        let fitting = all.iter().enumerate().filter(|(_, operation)| {
             let wanted = Vec::from_iter(operation.template.split('/'));
             let fits = |(found, wanted): (&str, &&str)| found == *wanted || wanted.starts_with('{');
             operation.verb == request.verb && segments().count() == wanted.len() && segments().zip(&wanted).all(fits)
         });
-        let found = fitting.min_by_key(|operation| operation.template.matches('{').count());
-        found.unwrap_or_else(|| panic!("no operation for {request:?}"))
+        let found = fitting.min_by_key(|(_, operation)| operation.template.matches('{').count());
+        found.unwrap_or_else(|| panic!("no operation for {request:?}")).0
     }
 
     /// The case of an operation for which `cases.txt` has none. A write gets an unknown token, so that it cannot take effect.
@@ -131,7 +142,7 @@ impl Walk<'_> {
         let (reads, writes): (Vec<_>, Vec<_>) = operations.iter().partition(|operation| operation.verb == "GET");
 
         for operation in reads.into_iter().chain(writes) {
-            let cases = self.cases_of(operation, operations);
+            let cases = &operation.cases;
             // The note comes first, because the audit log summarizes repeated failures.
             let mut names = Vec::from_iter(&operation.parameters);
             names.sort_by_key(|name| *name != "note");
@@ -170,8 +181,7 @@ impl Walk<'_> {
         let reads =
             operations.iter().filter(|operation| operation.verb == "GET" && operation.parameters.contains("stale"));
         let checks = reads.filter(|operation| !exceptions::covers(&operation.name(), "stale")).map(async |operation| {
-            let cases = self.cases_of(operation, operations);
-            let request = cases[0].request.with("stale");
+            let request = operation.cases[0].request.with("stale");
             let reply = self.send(&request, &json!({"ID": UNKNOWN_TOKEN, "Name": "web", "ModifyIndex": 1})).await?;
             if reply.header("x-weft-error") == Some("no-leader") || reply.status >= 500 {
                 return Err(format!("{} ?stale: {}", operation.name(), reply.text()));
@@ -179,12 +189,6 @@ impl Walk<'_> {
             Ok(())
         });
         join_all(checks).await.into_iter().filter_map(Result::err).collect()
-    }
-
-    /// The cases of an operation. There is at least one.
-    fn cases_of(&self, operation: &Operation, all: &[Operation]) -> Vec<Case> {
-        let is_own = |case: &&Case| Operation::of(&case.request, all).name() == operation.name();
-        self.cases.cases.iter().filter(is_own).cloned().chain([operation.plain_case()]).collect()
     }
 
     /// Waits until the objects have reached the catalog and this datacenter.
