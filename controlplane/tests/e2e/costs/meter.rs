@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use weft_testkit::{SECOND, Scratch, repository, until};
+use weft_testkit::{Scratch, repository, until};
 
 /// The calls whose number depends on the timing of threads, or on the allocator.
 const UNCOUNTED: &str = "futex,epoll_wait,epoll_pwait,sched_yield,restart_syscall,brk,mmap,munmap,mprotect,madvise";
@@ -17,6 +17,9 @@ const ROUND: usize = 3;
 /// A process is idle if it has made only the allocations of short timers for this long.
 const IDLE_WINDOW: Duration = Duration::from_millis(50);
 const IDLE_ALLOCATIONS_MAX: f64 = 200.0;
+
+/// Unoptimized code judges the status of a large mesh in up to 20 seconds, and needs several times that beside other tests.
+const IDLE_AFTER_MAX: Duration = Duration::from_mins(4);
 
 /// The counters of all processes of one binary.
 pub(super) struct Meter {
@@ -66,7 +69,7 @@ impl Meter {
         let mut before = allocations();
         let mut since = Instant::now();
 
-        until("the process is idle", 60 * SECOND, async || {
+        until("the process is idle", IDLE_AFTER_MAX, async || {
             if allocations() - before >= IDLE_ALLOCATIONS_MAX {
                 before = allocations();
                 since = Instant::now();
