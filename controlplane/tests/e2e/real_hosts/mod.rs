@@ -259,6 +259,12 @@ async fn a_dead_application_refuses(host: &mut RealHost) {
     host.serve(as_user(2001), "db", 5000).await;
     until_result(host.client, DB, "db sees 10.78.0.2").await;
 
+    // The machine admits its own callers before the servers hear that the port is open.
+    until("the servers list no closed port", 10 * SECOND, async || {
+        host.agent.get("/v1/weft/closed-ports").await == json!([])
+    })
+    .await;
+
     // Another registration cannot close the port.
     let proxy =
         json!({ "DestinationServiceName": "other", "LocalServicePort": 5000, "Config": { "direct_calls": true } });
