@@ -6,6 +6,7 @@ mod attempt;
 mod balance;
 pub(crate) mod bound_source;
 mod connect;
+mod departed;
 mod endpoint_pool;
 mod health_check;
 mod idle;

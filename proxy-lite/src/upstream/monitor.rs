@@ -1,7 +1,8 @@
 //! Feeds the outcomes of a cluster's attempts to its [`ServiceHealth`], and publishes the verdicts to the worker threads.
 //! A request only changes counters. The thread that finds an update due makes it, so an idle cluster costs nothing.
 
-use std::collections::HashMap;
+use std::cell::LazyCell;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
@@ -12,6 +13,7 @@ use weft_resilience::health::{Condition, Criteria, ServiceHealth, Standing};
 use weft_resilience::report::SickInstance;
 use weft_resilience::{Outcome, Tally};
 
+use super::departed::Departed;
 use super::load::Load;
 use crate::address::NetAddr;
 use crate::clock;
@@ -141,13 +143,29 @@ pub(crate) struct Monitor {
 struct State {
     health: ServiceHealth,
     endpoints: Vec<(NetAddr, Arc<Load>)>,
+    departed: Departed,
+}
+
+impl State {
+    /// The report about the current endpoints.
+    fn report(&self, cluster: &str, is_failed_over: bool, now: Duration) -> Vec<SickInstance> {
+        let address = |position: usize| {
+            let (address, _) = self.endpoints.get(position)?;
+            if let NetAddr::Ip(address) = address { Some(*address) } else { None }
+        };
+        self.health.report(cluster, &address, is_failed_over, now)
+    }
 }
 
 impl Monitor {
     pub(super) fn new(criteria: Criteria) -> Self {
         Self {
             criteria,
-            state: Mutex::new(State { health: ServiceHealth::new(criteria), endpoints: Vec::new() }),
+            state: Mutex::new(State {
+                health: ServiceHealth::new(criteria),
+                endpoints: Vec::new(),
+                departed: Departed::default(),
+            }),
             has_long_requests_until: AtomicU64::new(0),
             updated: AtomicU64::new(0),
             long_wait: AtomicU64::new(LONG_WAIT_DEFAULT.as_micros() as u64),
@@ -162,6 +180,12 @@ impl Monitor {
         let state = &mut *self.state.lock();
         let known: HashMap<&NetAddr, usize> = state.endpoints.iter().map(|(address, _)| address).zip(0..).collect();
         let previous: Vec<_> = endpoints.iter().map(|(address, _)| known.get(address).copied()).collect();
+
+        let now = clock::since_start();
+        let sick = state.report("", self.is_failed_over.load(Relaxed), now);
+        let addresses = LazyCell::new(|| endpoints.iter().map(|(address, _)| address).collect::<HashSet<_>>());
+        state.departed.note(sick, |address| addresses.contains(&NetAddr::Ip(address)), now);
+        drop(addresses);
 
         state.health.set_instances(&previous);
         state.endpoints = endpoints;
@@ -281,11 +305,11 @@ impl HealthReport for Monitor {
     fn sick_instances(&self, cluster: &str) -> Vec<SickInstance> {
         self.refresh();
         let state = self.state.lock();
-        let address = |position: usize| {
-            let (address, _) = state.endpoints.get(position)?;
-            if let NetAddr::Ip(address) = address { Some(*address) } else { None }
-        };
-        state.health.report(cluster, &address, self.is_failed_over.load(Relaxed), clock::since_start())
+        let now = clock::since_start();
+
+        let mut sick = state.report(cluster, self.is_failed_over.load(Relaxed), now);
+        sick.extend(state.departed.report(cluster, now));
+        sick
     }
 
     fn ejected(&self) -> Vec<NetAddr> {
@@ -296,5 +320,39 @@ impl HealthReport for Monitor {
 
     fn ejections(&self) -> u64 {
         self.ejections.load(Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use super::*;
+
+    fn endpoint(port: u16) -> (NetAddr, Arc<Load>) {
+        (NetAddr::Ip(SocketAddr::from(([127, 0, 0, 1], port))), Arc::default())
+    }
+
+    fn sick_ports(monitor: &Monitor) -> Vec<u16> {
+        monitor.sick_instances("api").iter().filter_map(|entry| Some(entry.address?.port())).collect()
+    }
+
+    #[test]
+    fn a_crashed_endpoint_is_reported_after_its_removal_until_it_returns() {
+        let crashed = endpoint(1);
+        let good = endpoint(2);
+        let monitor = Monitor::new(Criteria::All);
+        monitor.set_endpoints(vec![crashed.clone(), good.clone()]);
+
+        crashed.1.counters.begin_attempt();
+        crashed.1.counters.count(Outcome::Undelivered);
+        monitor.refresh_now();
+        assert_eq!(sick_ports(&monitor), [1]);
+
+        monitor.set_endpoints(vec![good.clone()]);
+        assert_eq!(sick_ports(&monitor), [1]);
+
+        monitor.set_endpoints(vec![endpoint(1), good]);
+        assert!(sick_ports(&monitor).is_empty());
     }
 }
