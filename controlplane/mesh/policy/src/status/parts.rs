@@ -97,8 +97,8 @@ pub(super) fn of(rows: &[&SubjectRow], failure_tolerance: Option<u32>, reads_all
         }
     }
 
-    // A condition that is still settling does not open a line of its own.
-    let is_quiet = |condition: &&Condition| condition.is_settling;
+    // A condition that is still settling does not open a line of its own. A failed check does, because it may be a crash.
+    let is_quiet = |condition: &&Condition| condition.is_settling && condition.code != Code::ChecksPassing;
     tallies.retain(|area, tally| {
         [Area::Services, Area::Config].contains(area) || tally.total > 0 || !tally.conditions.iter().all(is_quiet)
     });

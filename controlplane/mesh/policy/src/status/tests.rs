@@ -100,6 +100,17 @@ fn a_new_fault_settles_unless_it_fails_calls_or_the_server_has_just_started() {
 }
 
 #[test]
+fn a_failed_check_is_named_while_it_settles() {
+    let instance = Subject::new(Instance, "api-2").of(&"api".into()).on(&"m2".into()).behind("dc2");
+    let report = report(&mut warm(), 1, |sheet| _ = failing(sheet, instance, Code::ChecksPassing, Grade::Note));
+    assert_eq!(report.verdict, Verdict::Healthy);
+
+    let line = report.parts.iter().find(|part| part.name == "Instances").unwrap();
+    assert_eq!(line.state, PartState::Well);
+    assert!(line.summary.starts_with("settling: checks-passing of api-2"), "{}", line.summary);
+}
+
+#[test]
 fn a_proxy_that_keeps_crashing_counts_and_a_long_deployment_does_not() {
     let mut memory = warm();
     let crashes = [1, 11, 21].map(|seconds| {
