@@ -221,11 +221,17 @@ impl Monitor {
         let micros = (clock::since_start().as_micros() as u64).max(self.updated.load(Relaxed));
         let previous = self.updated.swap(micros, Relaxed);
         let tallies: Vec<_> = state.endpoints.iter().map(|(_, load)| load.counters.take()).collect();
-        state.health.update(&tallies, Duration::from_micros(micros));
+        let now = Duration::from_micros(micros);
+        state.health.update(&tallies, now);
 
         for (position, (address, load)) in state.endpoints.iter().enumerate() {
             if tallies[position].answered > 0 {
                 load.counters.answered_at.store(previous, Relaxed);
+            }
+
+            // Two slow responses keep calls away for many seconds, but are too few to eject and report the endpoint.
+            if state.health.awaits_slow_responses(position, now) {
+                load.forget_latency();
             }
 
             let before = load.counters.standing();

@@ -87,7 +87,7 @@ pub(super) struct SlowStreak {
     pub(super) responses: u32,
     pub(super) quickest: Duration,
     pub(super) first_at: Duration,
-    last_at: Duration,
+    pub(super) last_at: Duration,
 }
 
 impl SlowStreak {

@@ -290,6 +290,13 @@ impl ServiceHealth {
         self.instances.get(position).map_or(Standing::Serving, |instance| instance.record.standing())
     }
 
+    /// Whether an instance needs more calls to show if it is slow. A balancer that avoids it would delay that verdict.
+    #[must_use]
+    pub fn awaits_slow_responses(&self, position: usize, now: Duration) -> bool {
+        let instance = self.instances.get(position);
+        self.criteria != Criteria::Sticky && instance.is_some_and(|instance| instance.record.awaits_slow_responses(now))
+    }
+
     /// Whether neither the service nor any instance has a symptom.
     #[must_use]
     pub fn is_well(&self) -> bool {
@@ -392,10 +399,6 @@ mod tests {
 
     #[test]
     fn a_slow_instance_is_ejected_although_most_of_the_usual_time_is_distance() {
-        let answered_in = |millis| {
-            let time = Duration::from_millis(millis);
-            Tally { begun: 1, good: 1, answered: 1, answer_time: time, quickest: Some(time), ..Tally::default() }
-        };
         let mut health = ServiceHealth::new(Criteria::All);
         health.set_instances(&[None; 3]);
 
@@ -405,5 +408,32 @@ mod tests {
             health.update(&[110, 110, last].map(answered_in), Duration::from_millis(200) * round);
         }
         assert_eq!(Vec::from_iter(health.instances.iter().map(Instance::is_serving)), [true, true, false]);
+    }
+
+    #[test]
+    fn a_suspect_instance_gets_a_call_each_second_until_its_verdict() {
+        for (millis, wanted_calls, wanted_standing) in [(400, 2, Standing::Ejected), (20, 1, Standing::Serving)] {
+            let mut health = ServiceHealth::new(Criteria::All);
+            health.set_instances(&[None; 3]);
+            let at = |round: u32| Duration::from_millis(100) * round;
+            for round in 0..22 {
+                health.update(&[20, 20, if round < 20 { 20 } else { 400 }].map(answered_in), at(round));
+            }
+
+            // The balancer now avoids the last instance, unless it is asked not to.
+            let mut calls = 0;
+            for round in 22..45 {
+                let is_called = health.awaits_slow_responses(2, at(round));
+                let last = if is_called { answered_in(millis) } else { Tally::default() };
+                health.update(&[answered_in(20), answered_in(20), last], at(round));
+                calls += u32::from(is_called);
+            }
+            assert_eq!((calls, health.standing(2)), (wanted_calls, wanted_standing));
+        }
+    }
+
+    fn answered_in(millis: u64) -> Tally {
+        let time = Duration::from_millis(millis);
+        Tally { begun: 1, good: 1, answered: 1, answer_time: time, quickest: Some(time), ..Tally::default() }
     }
 }

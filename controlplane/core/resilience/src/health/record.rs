@@ -195,6 +195,12 @@ impl Record {
         self.slow.responses >= thresholds.slow_responses && self.slow.duration() >= thresholds.slow_time
     }
 
+    /// Whether a serving instance has begun to answer slowly, and has given no further evidence for a while.
+    pub(super) fn awaits_slow_responses(&self, now: Duration) -> bool {
+        let is_suspect = self.sickness.is_none() && self.slow.responses >= 2 && !self.is_slow(&OF_INSTANCE);
+        is_suspect && now >= self.slow.last_at + PAUSE_MIN
+    }
+
     fn has_recovered(&self, tally: &Tally, norm: &Norm<'_>, now: Duration) -> bool {
         let Some(Sickness { symptom, phase: Phase::Probing { good, .. }, phase_since, .. }) = self.sickness else {
             return false;
