@@ -12,15 +12,19 @@ const EXCESSES: [f64; 2] = [0.3, 0.99];
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Failures {
     scores: [f64; EXCESSES.len()],
-    /// The calls since the scores were last zero, and the failed ones among them.
+    /// The calls since the scores were last zero, the failed ones among them, and the time of the first.
     pub(super) calls: u32,
     pub(super) failed: u32,
+    pub(super) first_at: Duration,
 }
 
 impl Failures {
-    pub(super) fn add(&mut self, tally: &Tally, expected_share: f64) {
-        if tally.failed == 0 && self.calls == 0 {
-            return;
+    pub(super) fn add(&mut self, tally: &Tally, expected_share: f64, now: Duration) {
+        if self.calls == 0 {
+            if tally.failed == 0 {
+                return;
+            }
+            self.first_at = now;
         }
 
         for (score, excess) in self.scores.iter_mut().zip(EXCESSES) {

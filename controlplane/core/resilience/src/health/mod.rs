@@ -218,7 +218,7 @@ impl ServiceHealth {
             }
         }
 
-        self.instances[position].record.eject(symptom, now);
+        self.instances[position].record.eject(symptom, &OF_INSTANCE, now);
     }
 
     fn sum_of_serving(&self, tallies: &[Tally]) -> Tally {
@@ -237,7 +237,7 @@ impl ServiceHealth {
         let failure_share = SERVICE_FAILURE_SHARE;
         let norm = Norm { criteria: self.criteria, thresholds: &OF_SERVICE, usual: &self.usual, failure_share };
         let Some(symptom) = self.whole.observe(serving, &norm, now) else { return };
-        self.whole.eject(symptom, now);
+        self.whole.eject(symptom, &OF_SERVICE, now);
 
         // The serving instances have turned out to be no better than some of the ejected ones.
         let loss_share = self.whole.sickness.map_or(0.0, |sickness| sickness.loss_share);
@@ -429,6 +429,46 @@ mod tests {
                 calls += u32::from(is_called);
             }
             assert_eq!((calls, health.standing(2)), (wanted_calls, wanted_standing));
+        }
+    }
+
+    #[test]
+    fn the_time_of_a_flaky_instance_counts_from_its_first_failure() {
+        let mut health = ServiceHealth::new(Criteria::All);
+        health.set_instances(&[None; 3]);
+        let failure = Tally { begun: 1, failed: 1, ..Tally::default() };
+
+        // The third failure ejects it. The first probe comes as early as ever, but is the only frequent one.
+        let mut probed_at = Vec::new();
+        for second in 100..127 {
+            let is_called = second % 2 == 0 && health.standing(2) != Standing::Ejected;
+            let last = if is_called { failure } else { Tally::default() };
+            health.update(&[answered_in(20), answered_in(20), last], Duration::from_secs(second));
+            if matches!(health.standing(2), Standing::Probing { .. }) {
+                probed_at.push(second);
+            }
+        }
+        assert_eq!(probed_at, [105, 126]);
+
+        let address = |_| Some(SocketAddr::from(([192, 0, 2, 1], 1)));
+        let report = health.report("api", &address, false, Duration::from_secs(127));
+        assert_eq!((report[0].seconds, report[0].lost), (27, 4));
+    }
+
+    #[test]
+    fn old_failures_lengthen_the_time_of_an_instance_only_a_little_and_that_of_a_service_not_at_all() {
+        let failure = Tally { begun: 1, failed: 1, ..Tally::default() };
+        let address = |_| Some(SocketAddr::from(([192, 0, 2, 1], 1)));
+
+        for (tallies, hours, wanted) in [(vec![answered_in(20), failure], 3, 7), (vec![failure], 6, 0)] {
+            let mut health = ServiceHealth::new(Criteria::All);
+            health.set_instances(&vec![None; tallies.len()]);
+            for hour in 1..=hours {
+                health.update(&tallies, Duration::from_hours(hour));
+            }
+
+            let report = health.report("api", &address, false, Duration::from_hours(hours));
+            assert_eq!(Vec::from_iter(report.iter().map(|entry| entry.seconds)), [wanted]);
         }
     }
 

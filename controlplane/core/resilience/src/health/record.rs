@@ -35,6 +35,8 @@ const USELESS_FAILURES: u32 = 8;
 /// How much evidence makes a symptom.
 pub(super) struct Thresholds {
     failure_score: f64,
+    /// A sickness begins with its first failure, but at most this long before the verdict.
+    failures_since_max: Duration,
     unanswered: u32,
     silence: Duration,
     slow_from: fn(&UsualTime) -> Duration,
@@ -45,6 +47,7 @@ pub(super) struct Thresholds {
 /// Where the others do not fail, three failures in a row are enough.
 pub(super) const OF_INSTANCE: Thresholds = Thresholds {
     failure_score: 8.0,
+    failures_since_max: BRIEF_FAULT,
     unanswered: 2,
     silence: Duration::from_millis(500),
     slow_from: UsualTime::instance_slow_from,
@@ -52,9 +55,10 @@ pub(super) const OF_INSTANCE: Thresholds = Thresholds {
     slow_time: Duration::from_millis(500),
 };
 
-/// A failover moves all calls, so it needs more evidence.
+/// A failover moves all calls, so it needs more evidence, and always gets the frequent probes that can end it early.
 pub(super) const OF_SERVICE: Thresholds = Thresholds {
     failure_score: 17.0,
+    failures_since_max: Duration::ZERO,
     unanswered: 4,
     silence: Duration::from_secs(1),
     slow_from: UsualTime::slow_from,
@@ -136,7 +140,7 @@ impl Record {
         }
 
         let enough = if self.has(Symptom::Hanging) { 1 } else { norm.thresholds.unanswered };
-        self.failures.add(tally, norm.failure_share);
+        self.failures.add(tally, norm.failure_share, now);
         self.silence.add(tally, enough, now);
         self.slow.add(tally, (norm.thresholds.slow_from)(norm.usual), now);
 
@@ -239,10 +243,11 @@ impl Record {
         is_certain && self.loss_share(symptom) >= 0.5
     }
 
-    pub(super) fn eject(&mut self, symptom: Symptom, now: Duration) {
+    pub(super) fn eject(&mut self, symptom: Symptom, thresholds: &Thresholds, now: Duration) {
+        let failing_since = self.failures.first_at.max(now.saturating_sub(thresholds.failures_since_max));
         let (began, lost) = match symptom {
             Symptom::Unreachable => (now, 1),
-            Symptom::Failing => (now, self.failures.failed),
+            Symptom::Failing => (failing_since, self.failures.failed),
             Symptom::Hanging => (self.silence.first_at.unwrap_or(now), self.silence.abandoned),
             Symptom::Slow => (self.slow.first_at, 0),
         };
@@ -251,13 +256,17 @@ impl Record {
             if self.has(Symptom::Unreachable) && symptom != Symptom::Unreachable { None } else { self.sickness };
         let since = earlier.map_or(began, |sickness| sickness.since);
 
+        // Failures can be bad luck, so their first ejection is short, however long it took to collect them.
+        let may_be_chance = symptom == Symptom::Failing && earlier.is_none();
+        let pause = if may_be_chance { PAUSE_MIN } else { pause(symptom, now.saturating_sub(since)) };
+
         let sickness = Sickness {
             symptom,
             since,
             lost: earlier.map_or(lost, |sickness| sickness.lost),
             loss_share: self.loss_share(symptom),
             response_time: self.slow.quickest,
-            phase: Phase::Ejected { until: now + pause(symptom, now.saturating_sub(since)) },
+            phase: Phase::Ejected { until: now + pause },
             phase_since: now,
         };
         *self = Self { sickness: Some(sickness), ..Self::default() };

@@ -22,6 +22,14 @@ fn one_sick_instance_loses_its_calls() {
 }
 
 #[test]
+fn a_flaky_instance_with_two_paths_loses_its_calls() {
+    // Each path has half of the evidence, and makes the failures of the other look more usual.
+    let day = Day { instances: 6, ..calm() }.with_change(0.0, 0..2, State::Failing(0.3));
+
+    for_each_trial(8 * SEEDS, |trial, _| check(trial, "far-flaky", &day, 25.0));
+}
+
+#[test]
 fn a_sick_service_fails_over() {
     for_each_trial(SEEDS, |trial, _| {
         for (name, state, haproxy) in [
