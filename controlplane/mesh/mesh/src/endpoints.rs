@@ -617,7 +617,7 @@ pub(crate) fn place(service: &Service, node: &Node, port: &str) -> Result<Place,
     place_in(Network::Lan, service, node, port)
 }
 
-fn place_in(network: Network, service: &Service, node: &Node, port: &str) -> Result<Place, Notice> {
+pub(crate) fn place_in(network: Network, service: &Service, node: &Node, port: &str) -> Result<Place, Notice> {
     let refuse = |reason: String| Notice::new(format!("instance {} on {}", service.id, node.name), reason);
     let port = service.port_named(port);
     let port = port.ok_or_else(|| refuse("the instance has no port, so proxies do not call it".into()))?;

@@ -18,6 +18,9 @@ use crate::{Part, Plan, ProxyId};
 const PATHS_MAX: usize = 32;
 const WIDE_PATHS_MAX: usize = 256;
 
+/// The most paths to one instance.
+pub(super) const RANKS: usize = 2;
+
 /// What the paths of a cluster depend on, besides its target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PathChoice {
@@ -44,9 +47,14 @@ pub struct Path {
     pub session_key: RingKey,
 }
 
-/// A multicast address. Linux refuses TCP connections to it without sending a packet, so that Envoy immediately goes on to
-/// the gateway's address.
-fn unconnectable(key: RingKey) -> SocketAddr {
+fn session_key(instance: RingKey, rank: usize) -> RingKey {
+    instance.with(RingKey(rank as u64))
+}
+
+/// The address of a path that begins at the gateway `first`. It is a multicast address: Linux refuses TCP connections to it
+/// without sending a packet, so that Envoy immediately goes on to the gateway's address.
+pub(super) fn path_address(instance: RingKey, rank: usize, far: RingKey, first: SocketAddr, port: &str) -> SocketAddr {
+    let key = session_key(instance, rank).with(far).with(RingKey::of(&first.to_string(), port));
     let [a, b, c, high, low, ..] = key.0.to_le_bytes();
     SocketAddr::new(Ipv4Addr::new(239, a, b, c).into(), u16::from_be_bytes([high, low]).max(1))
 }
@@ -118,14 +126,16 @@ impl Reach {
         // With sticky sessions, a change in the number of paths would move some. With a place, all first paths may
         // pass the same gateway.
         let has_alternative = self.near.len() > 1 || self.far.len() > 1;
-        let has_second = choice.is_sticky || (has_alternative && (place.is_some() || 2 * instances.len() <= paths_max));
+        let has_second =
+            choice.is_sticky || (has_alternative && (place.is_some() || RANKS * instances.len() <= paths_max));
+        let ranks = if has_second { RANKS } else { 1 };
 
         let mut paths = Vec::new();
         for instance in instances {
             let seed = choice.caller.with(instance.key);
             let near = ranked(&self.near, seed, place);
             let far = ranked(&self.far, seed, if near.is_empty() { place } else { None });
-            paths.extend((0..=usize::from(has_second)).filter_map(|rank| self.path(instance, &near, &far, rank)));
+            paths.extend((0..ranks).filter_map(|rank| self.path(instance, &near, &far, rank)));
         }
         paths
     }
@@ -138,10 +148,9 @@ impl Reach {
         let name = PathName { instance: instance.selector, gateway: far.selector, cluster: &self.cluster };
 
         let gateway = first.address?;
-        let session_key = instance.key.with(RingKey(rank as u64));
 
         Some(Path {
-            address: unconnectable(session_key.with(far.key).with(RingKey::of(&gateway.to_string(), &self.port))),
+            address: path_address(instance.key, rank, far.key, gateway, &self.port),
             instance: instance.key,
             near: near.map(|gateway| gateway.key),
             far: far.key,
@@ -149,7 +158,7 @@ impl Reach {
             locality: first.locality.clone(),
             server_name: name.to_string(),
             weight: instance.weight,
-            session_key,
+            session_key: session_key(instance.key, rank),
         })
     }
 }

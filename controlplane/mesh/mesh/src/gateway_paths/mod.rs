@@ -7,6 +7,7 @@
 
 mod blame;
 mod choice;
+mod ended;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -21,6 +22,7 @@ use weft_state::{Instance, StateView};
 
 pub use self::blame::{Culprit, blame};
 pub use self::choice::{Path, PathChoice, give_paths, paths_with};
+pub use self::ended::ended_paths;
 use crate::endpoints::{Endpoints, behind_gateways, is_terminating_gateway, weight};
 use crate::mesh_gateways::{GatewayMode, origin};
 use crate::peers::exported_target;
@@ -142,7 +144,7 @@ fn at_peer(view: &StateView<'_>, origin: &Origin, target: &Target) -> Option<(St
     if !target.subset.is_empty() || target.selection.is_some() || !all_offer_paths(&gateways) {
         return None;
     }
-    let unreached = BTreeSet::from_iter(gateways.first()?.service.value.meta.get(OFFERS_PATHS)?.split(' '));
+    let unreached = unreached_keys(&gateways)?;
 
     let mut instances = Vec::new();
     for application in view.imported(origin, &Listing::Service(target.service.clone())) {
@@ -153,6 +155,11 @@ fn at_peer(view: &StateView<'_>, origin: &Origin, target: &Target) -> Option<(St
         }
     }
     Some((PeerService::of(view, target)?.server_name, selectable(instances)))
+}
+
+/// The keys of the healthy applications that a peer's gateways for a service do not reach.
+fn unreached_keys(gateways: &[Instance]) -> Option<BTreeSet<&str>> {
+    Some(gateways.first()?.service.value.meta.get(OFFERS_PATHS)?.split(' ').collect())
 }
 
 fn all_offer_paths(gateways: &[Instance]) -> bool {

@@ -4,19 +4,22 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use weft_mesh::authz::{Terms, authz, evaluate};
+use weft_mesh::gateway_paths::{ended_paths, offer_paths};
 use weft_mesh::peers::{consumers, wanted_routes};
 use weft_mesh::plan::{ListenerForm, Plan, ProxyId, plan};
 use weft_mesh::{Mesh, Part, Scope, routing};
 use weft_model::acl::SecretHash;
 use weft_model::ca::{CaRoot, CaState};
-use weft_model::catalog::{Meta, Node};
+use weft_model::catalog::{Meta, Node, Service};
 use weft_model::config_entry::{ConfigEntry, Protocol};
 use weft_model::datacenter::FederationOp;
+use weft_model::discovery_chain::Target;
 use weft_model::intention::{Action, DefaultPolicy};
 use weft_model::peering::{PeerCluster, PeeringOp, ServiceProtocols};
 use weft_model::registration::ServiceDefinition;
-use weft_model::replication::{Change, Feed, Origin, Replication, Row};
+use weft_model::replication::{Change, Feed, ImportedInstance, Listing, Origin, Replication, Row};
 use weft_model::{ApplyError, Command, Envelope, RequestId, Timestamp, feature};
+use weft_names::gateway_path::RingKey;
 use weft_names::spiffe::service_id;
 use weft_state::{State, StateView, apply};
 
@@ -70,6 +73,34 @@ fn a_peer_cannot_take_another_trust_domain_or_write_after_its_deletion() {
     assert_eq!(State::decode(&state.encode()).unwrap(), state);
     run(&mut state, PeeringOp::Delete("west".to_owned())).unwrap();
     assert_eq!(describe(&mut state, "west.consul"), Err(ApplyError::Stale));
+}
+
+#[test]
+fn a_crashed_sidecar_at_a_peer_ends_the_paths_to_its_healthy_application() {
+    let instance = |id: &str, name: &str| ImportedInstance {
+        node: Node { name: "n1".into(), address: "192.0.2.1".into(), ..Node::default() }.into(),
+        service: Service { id: id.into(), name: name.into(), port: 8443, ..Service::default() }.into(),
+        checks: Vec::new(),
+    };
+    let mut offer = instance("api-sidecar-proxy-gateway", "api-sidecar-proxy");
+    offer_paths(&mut offer, &[RingKey::of("n1", "api-2")]);
+
+    let rows = [
+        Row::Instance(Listing::MeshGateways, instance("gateway", "gateway")),
+        Row::Instance(Listing::Connect("api".into()), offer),
+        Row::Instance(Listing::Service("api".into()), instance("api-1", "api")),
+        Row::Instance(Listing::Service("api".into()), instance("api-2", "api")),
+    ];
+    let mut state = peered();
+    let origin = Origin::Peer("west".to_owned());
+    let feed = Feed::Instances(origin.clone());
+    let after = state.cursor(&feed).written_at;
+    let changes = rows.map(Change::Set).into();
+    run(&mut state, FederationOp::Replicate(Replication { feed, after, source_index: Some(1), changes })).unwrap();
+
+    let target = Target { service: "api".into(), peer: "west".into(), ..Target::default() };
+    let ended = ended_paths(&StateView::new(&state), &origin, &target);
+    assert_eq!(Vec::from_iter(ended.values().flatten().map(|part| part.service.value.id.as_str())), ["api-2"; 2]);
 }
 
 #[test]

@@ -26,6 +26,7 @@ use weft_state::wire::OpenEnum;
 
 pub use self::excluded::{excluded, is_maintenance};
 use self::locate::Locator;
+use self::paths::EndedPaths;
 use crate::observed::{CalledTarget, SickEndpoint, SymptomReport};
 use crate::topology;
 
@@ -140,6 +141,7 @@ pub fn find(
     let view = calls.router.view;
     let reads = |service: &ServiceName| allows(&permission::service(service, AccessLevel::Read));
     let mut locator = Locator::new(view, local);
+    let mut ended = EndedPaths::new();
     let mut groups = BTreeMap::<_, Vec<Entry<'_>>>::new();
     let mut rows = Vec::new();
 
@@ -159,7 +161,7 @@ pub fn find(
             let proxy = ProxyId { node: report.node.clone(), id: report.id.clone() };
             if reads(guarded)
                 && (is_relay || !is_refused(calls, caller, &endpoint.target))
-                && let Some(key) = row_key(&mut locator, calls, report, endpoint)
+                && let Some(key) = row_key(&mut locator, &mut ended, calls, report, endpoint)
             {
                 groups.entry(key).or_default().push(Entry { proxy, caller: caller.clone(), endpoint });
             }
@@ -236,9 +238,10 @@ fn is_fault(endpoint: &SickEndpoint) -> bool {
     }
 }
 
-/// `None` if no instance has the endpoint's address any more.
+/// `None` if no instance in service has the endpoint's address any more.
 fn row_key(
     locator: &mut Locator<'_>,
+    ended: &mut EndedPaths,
     calls: &CallView<'_>,
     report: &SymptomReport,
     endpoint: &SickEndpoint,
@@ -249,7 +252,7 @@ fn row_key(
     let target = CalledTarget { subset: String::new(), ..endpoint.target.clone() };
     let proxy = &ProxyId { node: report.node.clone(), id: report.id.clone() };
     if address.ip().is_multicast() {
-        return Some((target, paths::subject(&calls.router, proxy, endpoint, &report.endpoints)?));
+        return Some((target, paths::subject(&calls.router, ended, proxy, endpoint, &report.endpoints)?));
     }
     if !target.peer.is_empty() {
         return Some((target, Subject::PeerEndpoint(address)));

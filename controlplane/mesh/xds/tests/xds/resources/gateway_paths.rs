@@ -1,30 +1,38 @@
 //! The cost of paths: what callers and gateways get for a service with many instances.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::ops::RangeBounds;
+use std::time::Duration;
 
 use prost::Message;
 use serde_json::{Value, json};
-use weft_mesh::ProxyId;
+use weft_mesh::call::CallView;
 use weft_mesh::gateway_paths::offer_paths;
 use weft_mesh::plan::ListenerForm;
+use weft_mesh::{Mesh, ProxyId, Scope};
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::{FederationOp, OtherDatacenter};
+use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::intention::DefaultPolicy::Allow;
 use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{Command, feature};
 use weft_names::gateway_path::PathName;
+use weft_policy::observed::{CalledTarget, SickEndpoint, SymptomReport};
+use weft_policy::verdicts::sick;
 use weft_proto::envoy::cluster::Cluster;
 use weft_proto::envoy::cluster::cluster::LbConfig;
 use weft_proto::envoy::endpoint::ClusterLoadAssignment;
 use weft_proto::envoy::endpoint::lb_endpoint::HostIdentifier;
 use weft_proto::envoy::listener::Listener;
+use weft_resilience::health::Symptom;
+use weft_resilience::report::Remedy;
 use weft_state::{State, StateView};
 use weft_xds::resources::{ProxyCompiler, to_json};
 use weft_xds::set::{ResourceSet, ResourceType};
 
 use super::authority;
-use super::last_resort::register;
+use super::last_resort::{check, register, silence};
 use super::on_demand::entry;
 use super::world::{replay, shared};
 
@@ -165,6 +173,97 @@ fn affinity_by_the_callers_address_outlasts_a_change_of_gateways() {
         assert_eq!(preferred(&before, caller).len(), 1);
         assert_eq!(preferred(&before, caller), preferred(&after, caller));
     }
+}
+
+#[test]
+fn a_path_that_a_failed_check_has_ended_names_its_unhealthy_part() {
+    // The far gateways are on n1 and n2, the instances from n3 on, and the near gateways on n201 and n202.
+    // Each of the seven instances has two paths, which share no gateway.
+    let cases = [
+        ("remote", 5, "api-5 on n5", 2),
+        ("remote", 1, "gateway on n1", 7),
+        ("local", 5, "api-5 on n5", 2),
+        ("local", 2, "gateway on n2", 7),
+        ("local", 201, "gateway on n201", 7),
+    ];
+
+    for (mode, node, culprit, paths) in cases {
+        let with_failure = |failure: Option<Command>| {
+            let (near, far) = if node > 200 { (failure, None) } else { (None, failure) };
+            let mut source = exporter_commands(7);
+            source.extend(far);
+
+            let upstream = json!({"DestinationName": "api", "Datacenter": "dc2", "LocalBindPort": 9191, "MeshGateway": {"Mode": mode}});
+            let web = json!({"DestinationServiceName": "shop", "LocalServicePort": 800, "Upstreams": [upstream]});
+            let mut commands = importer_commands(&replay(&source), true);
+            commands.push(register(1, json!({"Kind": "connect-proxy", "Name": "web", "Proxy": web})));
+            commands.extend([201, 202].map(|node| register(node, json!({"Kind": "mesh-gateway", "Name": "gateway"}))));
+            commands.extend(near);
+            replay(&commands)
+        };
+
+        let after = with_failure(Some(silence(node)));
+        let ended = &path_addresses(&with_failure(None)) - &path_addresses(&after);
+        let named = Vec::from_iter(ended.iter().flat_map(|address| culprits(&after, "", *address)));
+        assert_eq!(named.iter().filter(|name| *name == culprit).count(), paths, "{mode}, n{node}: {named:?}");
+    }
+}
+
+#[test]
+fn a_warning_ends_the_paths_of_a_subset_with_only_passing() {
+    let with_status = |status| {
+        let mut source = exporter_commands(7);
+        source.push(check(5, SERF_HEALTH, status));
+
+        let subsets = json!({"well": {"OnlyPassing": true}});
+        let resolver = json!({"DefaultSubset": "well", "Subsets": subsets});
+        let mut commands = importer_commands(&replay(&source), true);
+        commands.push(entry("service-resolver", "api", resolver));
+        replay(&commands)
+    };
+
+    let after = with_status(CheckStatus::Warning);
+    let ended = &path_addresses(&with_status(CheckStatus::Passing)) - &path_addresses(&after);
+    let named = Vec::from_iter(ended.iter().flat_map(|address| culprits(&after, "well", *address)));
+    assert_eq!(named, ["api-5 on n5"; 2]);
+}
+
+/// The addresses of the paths that `web` on n1 has.
+fn path_addresses(state: &State) -> BTreeSet<SocketAddr> {
+    let set = compiled(state, "web", true);
+    let assignment = to_json(set.iter(ResourceType::ClusterLoadAssignment).next().unwrap()).unwrap();
+    let hosts = assignment["endpoints"].as_array().unwrap().iter().flat_map(|group| group["lb_endpoints"].as_array());
+
+    let address = |host: &Value| {
+        let socket = &host["endpoint"]["address"]["socket_address"];
+        format!("{}:{}", socket["address"].as_str().unwrap(), socket["port_value"]).parse().unwrap()
+    };
+    hosts.flatten().map(address).collect()
+}
+
+/// The instances that are named if `web` on n1 reports lost attempts at a path.
+fn culprits(state: &State, subset: &str, address: SocketAddr) -> Vec<String> {
+    let endpoint = SickEndpoint {
+        target: CalledTarget {
+            service: "api".into(),
+            subset: subset.into(),
+            datacenter: "dc2".into(),
+            peer: String::new(),
+        },
+        address: Some(address),
+        symptom: Symptom::Unreachable,
+        remedy: Remedy::Ejected,
+        seconds: 2,
+        lost: 3,
+        quiet: Duration::ZERO,
+    };
+    let report = SymptomReport { node: "n1".into(), id: "web".into(), endpoints: vec![endpoint], ..Default::default() };
+
+    let view = StateView::new(state);
+    let mesh =
+        Mesh::new(Scope { datacenter: "dc1".into(), default_policy: Allow, unsealer: None, dns_domains: Vec::new() });
+    let rows = sick::find(&CallView::of(&mesh, &view, None), &"dc1".into(), &[report], &|_| true);
+    rows.iter().flat_map(|row| &row.instances).map(|name| format!("{} on {}", name.id, name.node)).collect()
 }
 
 fn new_cluster() -> Vec<Command> {

@@ -274,11 +274,11 @@ pub(super) fn register(number: u8, mut service: Value) -> Command {
     Command::Register(Box::new(registration))
 }
 
-fn silence(node: u8) -> Command {
+pub(super) fn silence(node: u8) -> Command {
     check(node, SERF_HEALTH, Critical)
 }
 
-fn check(node: u8, id: &str, status: CheckStatus) -> Command {
+pub(super) fn check(node: u8, id: &str, status: CheckStatus) -> Command {
     Command::UpdateCheck { node: format!("n{node}").into(), check: id.into(), status, output: String::new() }
 }
 
