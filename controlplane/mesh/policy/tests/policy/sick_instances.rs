@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use serde_json::json;
 use weft_mesh::call::CallView;
+use weft_mesh::endpoints::TERMINATING;
 use weft_model::acl::{AccessLevel, Permission, permission};
-use weft_model::catalog::Node;
+use weft_model::catalog::{Node, Service};
 use weft_model::datacenter::{FederationOp, OtherDatacenter};
-use weft_model::health::{Check, CheckStatus, Definition, NODE_MAINTENANCE, SERF_HEALTH};
+use weft_model::health::{Check, CheckStatus, Definition, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
 use weft_model::registration::Registration;
 use weft_model::replication::{Change, Feed, Listing, Origin, Replication, Row};
 use weft_model::{Command, feature};
@@ -85,6 +86,60 @@ fn deregistered_instances_services_and_callers_have_no_row() {
         report("web-9", endpoint(SECOND, Failing, Ejected, 5)),
     ];
     assert!(rows(&reports, &|_| true).is_empty());
+}
+
+#[test]
+fn lost_attempts_outlast_a_failed_check_but_not_maintenance() {
+    let reports = [report("web-2", endpoint(SECOND, Failing, Ejected, 5))];
+    let maintenance = format!("{SERVICE_MAINTENANCE_PREFIX}api-1");
+
+    for (check, instance, wanted) in [("ready", "api-1", 1), (&maintenance, "api-1", 0), (NODE_MAINTENANCE, "", 0)] {
+        let state = after(&registered(), [critical(check, instance)]);
+        assert_eq!(rows_in(&state, &reports, &|_| true).len(), wanted, "{check}");
+    }
+}
+
+#[test]
+fn a_terminating_pod_is_listed_only_while_no_other_instance_is_healthy() {
+    let reports = [report("web-2", endpoint(SECOND, Failing, Ejected, 5))];
+    let Command::Register(mut pods) = sidecars(vec![("api".to_owned(), "db".to_owned()); 2]) else { panic!() };
+    pods.services[1].service.meta.insert(TERMINATING.to_owned(), "true".to_owned());
+
+    let state = after(&registered(), [Command::Register(pods), critical("ready-1", "api-1")]);
+    assert!(rows_in(&state, &reports, &|_| true).is_empty());
+
+    let found = rows_in(&after(&state, [critical("ready-0", "api-0")]), &reports, &|_| true);
+    assert!(found[0].fault && found[0].message.starts_with("api: api-1 on n1 answers with errors"));
+}
+
+#[test]
+fn a_sidecar_that_keeps_its_calls_is_listed_in_spite_of_maintenance() {
+    let reports = [report("web-2", endpoint(SECOND, Failing, Ejected, 5))];
+    let registration = |id: &str, port| {
+        let Command::Register(mut registration) = sidecars([("api".to_owned(), "db".to_owned())]) else { panic!() };
+        let service = &mut registration.services[0].service;
+        service.id = id.into();
+        service.port = port;
+        service.proxy.as_mut().unwrap().destination_service_id = "app".into();
+        registration
+    };
+    let named = |state: &State| {
+        let rows = rows_in(state, &reports, &|_| true);
+        Vec::from_iter(rows.iter().flat_map(|row| &row.instances).map(|name| name.id.to_string()))
+    };
+
+    // A successor has the address of an instance in maintenance.
+    let maintenance = critical(&format!("{SERVICE_MAINTENANCE_PREFIX}api-1"), "api-1");
+    let state = after(&registered(), [maintenance, Command::Register(registration("api-next", 20_001))]);
+    assert_eq!(named(&state), ["app"]);
+
+    // Only an alias check would pass the application's maintenance on to this sidecar.
+    let mut application = registration("app", 80);
+    application.services[0].service = Service { id: "app".into(), name: "api".into(), port: 80, ..Service::default() };
+    let maintenance = critical(&format!("{SERVICE_MAINTENANCE_PREFIX}app"), "app");
+    let state = after(&state, [Command::Register(application), maintenance]);
+    assert_eq!(named(&state), ["app"]);
+    assert!(named(&after(&state, [critical("alias", "api-next")])).is_empty());
 }
 
 #[test]

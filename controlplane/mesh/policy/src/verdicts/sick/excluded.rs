@@ -108,20 +108,23 @@ fn with_critical_check(view: &StateView<'_>) -> BTreeSet<(NodeName, ServiceId)> 
 fn should_get_calls(view: &StateView<'_>, instance: &Instance) -> bool {
     let service = &instance.service.value;
     let is_in_mesh = service.kind == ServiceKind::ConnectProxy || service.native;
-    if !is_in_mesh || is_withdrawn(instance) {
-        return false;
-    }
+    is_in_mesh && !is_withdrawn_here(view, instance)
+}
 
-    // The maintenance of an application reaches its sidecar only as a failed alias check.
+/// Whether an instance of this datacenter was taken out of load balancing on purpose.
+pub(super) fn is_withdrawn_here(view: &StateView<'_>, instance: &Instance) -> bool {
+    // The maintenance of an application reaches its sidecar only as a failed alias check, which not every sidecar has.
     let application = locate::name(instance);
-    !view.instance_checks(&application.node, &application.id).iter().any(|check| is_maintenance(&check.value))
+    let is_maintained =
+        || view.instance_checks(&application.node, &application.id).iter().any(|check| is_maintenance(&check.value));
+    is_withdrawn(instance) || (critical_checks(instance).next().is_some() && is_maintained())
 }
 
 /// Whether an instance's own registration says that it should get no calls.
-fn is_withdrawn(instance: &Instance) -> bool {
+pub(super) fn is_withdrawn(instance: &Instance) -> bool {
     let meta = &instance.service.value.meta;
     let only_calls = meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
-    only_calls || meta.contains_key(TERMINATING) || instance.checks.iter().any(|check| is_maintenance(&check.value))
+    only_calls || meta.contains_key(TERMINATING) || critical_checks(instance).any(is_maintenance)
 }
 
 fn critical_checks(instance: &Instance) -> impl Iterator<Item = &Check> {

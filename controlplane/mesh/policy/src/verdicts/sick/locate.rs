@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use weft_mesh::bridges::Bridges;
+use weft_mesh::endpoints::TERMINATING;
 use weft_mesh::{ProxyId, endpoints};
 use weft_model::Datacenter;
 use weft_model::catalog::{ContainerPlaces, ServiceKind};
@@ -12,6 +13,7 @@ use weft_model::replication::{Listing, Origin};
 use weft_state::{Instance, StateView};
 
 use super::InstanceName;
+use super::excluded::{is_withdrawn, is_withdrawn_here};
 use crate::observed::CalledTarget;
 
 pub(super) struct Locator<'a> {
@@ -26,7 +28,8 @@ impl<'a> Locator<'a> {
         Self { view, local, found: BTreeMap::new() }
     }
 
-    /// The instance of a target, or the gateway on the way to it, that `caller` reaches at an address.
+    /// The instance of a target, or the gateway on the way to it, that `caller` reaches at an address. `None` if it was
+    /// taken out of service on purpose, although proxies still report it for a while.
     pub(super) fn instance_at(
         &mut self,
         target: &CalledTarget,
@@ -34,21 +37,34 @@ impl<'a> Locator<'a> {
         caller: &ProxyId,
     ) -> Option<InstanceName> {
         let view = self.view;
+        let local = self.local;
         let bridges = Bridges::of(view, caller);
-        let found = self.found.entry((target.clone(), address, bridges.clone()));
-        found.or_insert_with(|| listening_at(&candidates(view, target), address, bridges.as_ref()).map(name)).clone()
+
+        // Terminating pods can keep their calls until another instance is healthy.
+        let has_no_successor = |instance: &Instance| {
+            let is_terminating = instance.service.value.meta.contains_key(TERMINATING);
+            is_terminating && endpoints::count(view, local, &chain_target(target, local)).healthy == 0
+        };
+        let is_in_service = |instance: &&Instance| match origin(target) {
+            Some(_) => !is_withdrawn(instance),
+            None => !is_withdrawn_here(view, instance) || has_no_successor(instance),
+        };
+        let locate = || {
+            listening_at(&candidates(view, target), address, bridges.as_ref()).into_iter().find(is_in_service).map(name)
+        };
+
+        self.found.entry((target.clone(), address, bridges.clone())).or_insert_with(locate).clone()
     }
 
     /// The instances of a target that get calls; `None` if its service has no instances at all.
     pub(super) fn all_instances(&self, called: &CalledTarget) -> Option<Vec<InstanceName>> {
         let origin = origin(called);
-        let datacenter = if origin.is_some() { &called.datacenter } else { self.local };
-        let whole = Target { service: called.service.clone(), datacenter: datacenter.clone(), ..Target::default() };
+        let target = chain_target(called, self.local);
+        let whole = Target { subset: String::new(), ..target.clone() };
         if endpoints::instances(self.view, origin.as_ref(), &whole).is_empty() {
             return None;
         }
 
-        let target = Target { subset: called.subset.clone(), ..whole };
         let instances = endpoints::instances(self.view, origin.as_ref(), &target);
         Some(instances.iter().filter(|(_, weight)| weight.is_some()).map(|(instance, _)| name(instance)).collect())
     }
@@ -66,6 +82,12 @@ fn origin(target: &CalledTarget) -> Option<Origin> {
     if target.datacenter.is_empty() { None } else { Some(Origin::Datacenter(target.datacenter.clone())) }
 }
 
+fn chain_target(called: &CalledTarget, local: &Datacenter) -> Target {
+    let CalledTarget { service, subset, datacenter, .. } = called.clone();
+    let datacenter = if datacenter.is_empty() { local.clone() } else { datacenter };
+    Target { service, subset, datacenter, ..Target::default() }
+}
+
 /// All instances to which a proxy may connect to call a target.
 fn candidates(view: &StateView<'_>, target: &CalledTarget) -> Vec<Instance> {
     let Some(origin) = origin(target) else {
@@ -79,19 +101,17 @@ fn candidates(view: &StateView<'_>, target: &CalledTarget) -> Vec<Instance> {
     candidates
 }
 
-fn listening_at<'a>(
-    candidates: &'a [Instance],
-    address: SocketAddr,
-    bridges: Option<&Bridges>,
-) -> Option<&'a Instance> {
+/// Several registrations can have one address, as when a new instance replaces an old one.
+fn listening_at<'a>(candidates: &'a [Instance], address: SocketAddr, bridges: Option<&Bridges>) -> Vec<&'a Instance> {
     let listens = |instance: &Instance, ip| sockets(instance, bridges).contains(&(ip, address.port()));
-    if let Some(instance) = candidates.iter().find(|instance| listens(instance, Some(address.ip()))) {
-        return Some(instance);
+    let with_ip = Vec::from_iter(candidates.iter().filter(|instance| listens(instance, Some(address.ip()))));
+    if !with_ip.is_empty() {
+        return with_ip;
     }
 
     // Only the proxy knows the address of a host name, so the port has to identify the instance.
     let with_host_name = Vec::from_iter(candidates.iter().filter(|instance| listens(instance, None)));
-    if let [instance] = with_host_name[..] { Some(instance) } else { None }
+    if with_host_name.len() == 1 { with_host_name } else { Vec::new() }
 }
 
 /// The addresses and ports at which an instance can be reached. `None` stands for a host name.

@@ -257,7 +257,7 @@ fn row_key(
     if !target.peer.is_empty() {
         return Some((target, Subject::PeerEndpoint(address)));
     }
-    let instance = locator.instance_at(&target, address, proxy)?;
+    let instance = locator.instance_at(&endpoint.target, address, proxy)?;
     Some((target, Subject::OneOf(vec![instance])))
 }
 
