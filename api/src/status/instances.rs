@@ -14,7 +14,6 @@ use weft_model::{NodeName, ServiceId, ServiceName};
 use weft_policy::lint::Code;
 use weft_policy::status::{Grade, Observation};
 use weft_policy::verdicts::Health;
-use weft_policy::verdicts::sick::is_maintenance;
 use weft_policy::verify::machine_fault;
 use weft_policy::{openings, status};
 use weft_state::StateView;
@@ -40,7 +39,7 @@ pub(super) fn read(calls: &CallView<'_>, evidence: &mut Evidence) {
     let mut failing = BTreeMap::<(&NodeName, &ServiceId), &Check>::new();
     for check in checks.iter().map(|check| &*check.value).filter(|check| check.status != CheckStatus::Passing) {
         let worst = failing.entry((&check.node, &check.service_id)).or_insert(check);
-        if (check.status, is_maintenance(check)) > (worst.status, is_maintenance(worst)) {
+        if (check.status, check.is_maintenance()) > (worst.status, worst.is_maintenance()) {
             *worst = check;
         }
     }
@@ -71,7 +70,7 @@ pub(super) fn read(calls: &CallView<'_>, evidence: &mut Evidence) {
         // Of equally grave checks the last counts: a sidecar has one that only repeats those of its application.
         let ids = [sidecar.map(|sidecar| &sidecar.id), Some(&service.id), Some(&of_node)];
         let checks = ids.into_iter().flatten().filter_map(|id| failing.get(&(node, id)).copied());
-        let worst = checks.max_by_key(|check| (check.status, is_maintenance(check)));
+        let worst = checks.max_by_key(|check| (check.status, check.is_maintenance()));
         instances.push((node, service, sidecar, worst));
     }
 
@@ -101,7 +100,7 @@ pub(super) fn read(calls: &CallView<'_>, evidence: &mut Evidence) {
             sidecar.is_none() && redirected.contains(&(node, &service.name, &service.address, service.port));
         tallies.entry(&service.name).or_default().add(worst);
 
-        let failed = worst.filter(|check| check.status == CheckStatus::Critical && !is_maintenance(check));
+        let failed = worst.filter(|check| check.status == CheckStatus::Critical && !check.is_maintenance());
         let listeners = if reports_bypasses { listeners(calls, evidence, node, service) } else { None };
         let udp_ports =
             if reports_bypasses { sidecar.and_then(|sidecar| sidecar.meta.get(UDP_PORTS_META)) } else { None };
@@ -193,7 +192,7 @@ impl Tally {
         self.all += 1;
         self.passing += usize::from(worst.is_none());
         self.critical += usize::from(worst.is_some_and(|check| check.status == CheckStatus::Critical));
-        self.in_maintenance += usize::from(worst.is_some_and(is_maintenance));
+        self.in_maintenance += usize::from(worst.is_some_and(Check::is_maintenance));
     }
 
     fn facts(&self, name: &ServiceName) -> ServiceFacts {

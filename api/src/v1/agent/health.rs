@@ -9,7 +9,7 @@ use weft_endpoints::agent::HealthForm;
 use weft_model::ServiceId;
 use weft_model::acl::AccessLevel;
 use weft_model::catalog::{Indexed, Service};
-use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
+use weft_model::health::{Check, CheckStatus};
 use weft_state::StateView;
 
 use super::local;
@@ -65,9 +65,7 @@ fn health(service: Indexed<Service>, checks: &[Indexed<Check>]) -> ServiceHealth
 
 /// The worst status of several health checks. Maintenance mode takes precedence over critical.
 fn verdict(checks: &[Arc<Check>]) -> &'static str {
-    let maintenance =
-        |check: &&Arc<Check>| check.id == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE_PREFIX);
-    if checks.iter().any(|check| maintenance(&check)) {
+    if checks.iter().any(|check| check.is_maintenance()) {
         return "maintenance";
     }
     checks.iter().map(|check| check.status).max().unwrap_or(CheckStatus::Passing).as_str()

@@ -91,6 +91,12 @@ impl Check {
         let definition = Definition::default();
         Self { notes, output, definition, definition_public: false, ..self.clone() }
     }
+
+    /// Whether this check puts its node or its service instance into maintenance mode.
+    #[must_use]
+    pub fn is_maintenance(&self) -> bool {
+        self.id == NODE_MAINTENANCE || self.id.as_str().starts_with(SERVICE_MAINTENANCE_PREFIX)
+    }
 }
 
 /// A [`CheckDefinition`] that takes no memory when it is the default. Checks that no agent runs have the default one.

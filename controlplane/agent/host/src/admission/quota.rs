@@ -9,7 +9,6 @@ use tokio::sync::Semaphore;
 use weft_metrics::limits::{Limit, Usage};
 use weft_model::acl::{AclOp, MachineOp, TokenForm};
 use weft_model::config_entry::{ConfigEntry, Source};
-use weft_model::health::{Check, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX};
 use weft_model::intention::Action;
 use weft_model::{Command, ConfigOp, ErrorCode, TxnOp};
 use weft_state::{State, StateView, Store};
@@ -176,7 +175,7 @@ fn is_urgent(command: &Command) -> bool {
     }
     if let Command::Register(registration) = command {
         return registration.services.is_empty()
-            && matches!(registration.checks.as_slice(), [check] if is_maintenance(check));
+            && matches!(registration.checks.as_slice(), [check] if check.is_maintenance());
     }
     matches!(command, Command::IntentionUpsert(intention) if intention.action == Some(Action::Deny))
 }
@@ -204,10 +203,6 @@ fn denied_sources(entry: &ConfigEntry) -> BTreeSet<(&str, &str)> {
     let ConfigEntry::ServiceIntentions(intentions) = entry else { return BTreeSet::new() };
     let is_denied = |source: &&Source| source.action == Some(Action::Deny) && source.is_enforced();
     intentions.sources.iter().filter(is_denied).map(|source| (source.peer.as_str(), source.name.as_str())).collect()
-}
-
-fn is_maintenance(check: &Check) -> bool {
-    check.id.as_str() == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE_PREFIX)
 }
 
 async fn adds_data(state: Arc<State>, command: Command) -> bool {

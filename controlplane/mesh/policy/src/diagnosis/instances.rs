@@ -14,7 +14,6 @@ use crate::diagnosis::report::{Cause, Step, StepStatus};
 use crate::explain::Leg;
 use crate::observed::proxies::{ProxyRow, SyncState};
 use crate::patch::Patch;
-use crate::verdicts::sick::is_maintenance;
 
 /// The number of characters of a check's output that are shown.
 const OUTPUT_MAX: usize = 400;
@@ -296,7 +295,7 @@ fn unhealthy(case: &Case<'_>, sidecar: &Instance) -> Step {
         format!("{} on {node}", check.service_id)
     };
 
-    if is_maintenance(&check) {
+    if check.is_maintenance() {
         let mut command = "weft maint --disable".to_owned();
         if !check.service_id.is_empty() {
             command += &format!(" {}", case.argument("service", check.service_id.as_str()));
@@ -348,7 +347,8 @@ fn worst_check(case: &Case<'_>, sidecar: &Instance) -> Option<std::sync::Arc<Che
         .into_iter()
         .map(|check| check.value)
         .filter(|check| check.status != CheckStatus::Passing && is_shown(check));
-    failing.min_by_key(|check| (check.status != CheckStatus::Critical, check.id != SERF_HEALTH, !is_maintenance(check)))
+    failing
+        .min_by_key(|check| (check.status != CheckStatus::Critical, check.id != SERF_HEALTH, !check.is_maintenance()))
 }
 
 fn short(text: &str) -> String {

@@ -7,7 +7,7 @@ use weft_mesh::last_resort;
 use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
-use weft_model::health::{Check, CheckStatus, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
+use weft_model::health::{Check, CheckStatus, SERF_HEALTH};
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_state::{Instance, StateView};
@@ -116,7 +116,7 @@ pub(super) fn is_withdrawn_here(view: &StateView<'_>, instance: &Instance) -> bo
     // The maintenance of an application reaches its sidecar only as a failed alias check, which not every sidecar has.
     let application = locate::name(instance);
     let is_maintained =
-        || view.instance_checks(&application.node, &application.id).iter().any(|check| is_maintenance(&check.value));
+        || view.instance_checks(&application.node, &application.id).iter().any(|check| check.value.is_maintenance());
     is_withdrawn(instance) || (critical_checks(instance).next().is_some() && is_maintained())
 }
 
@@ -124,16 +124,11 @@ pub(super) fn is_withdrawn_here(view: &StateView<'_>, instance: &Instance) -> bo
 pub(super) fn is_withdrawn(instance: &Instance) -> bool {
     let meta = &instance.service.value.meta;
     let only_calls = meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
-    only_calls || meta.contains_key(TERMINATING) || critical_checks(instance).any(is_maintenance)
+    only_calls || meta.contains_key(TERMINATING) || critical_checks(instance).any(Check::is_maintenance)
 }
 
 fn critical_checks(instance: &Instance) -> impl Iterator<Item = &Check> {
     instance.checks.iter().map(|check| &*check.value).filter(|check| check.status == CheckStatus::Critical)
-}
-
-#[must_use]
-pub fn is_maintenance(check: &Check) -> bool {
-    check.id == NODE_MAINTENANCE || check.id.as_str().starts_with(SERVICE_MAINTENANCE_PREFIX)
 }
 
 fn rows_of(view: &StateView<'_>, local: &Datacenter, service: &ServiceName, instances: &[Instance]) -> Vec<SickRow> {

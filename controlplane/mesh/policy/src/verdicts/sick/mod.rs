@@ -24,7 +24,7 @@ use weft_resilience::health::Symptom;
 use weft_resilience::report::Remedy;
 use weft_state::wire::OpenEnum;
 
-pub use self::excluded::{excluded, is_maintenance};
+pub use self::excluded::excluded;
 use self::locate::Locator;
 use self::paths::EndedPaths;
 use crate::observed::{CalledTarget, SickEndpoint, SymptomReport};
