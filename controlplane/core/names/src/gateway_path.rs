@@ -9,6 +9,8 @@
 //! Without its first label, the name is that of the cluster with the ring.
 
 use std::fmt;
+use std::num::ParseIntError;
+use std::str::FromStr;
 use std::sync::LazyLock;
 
 use twox_hash::XxHash64;
@@ -84,6 +86,14 @@ impl RingKey {
 impl fmt::Display for RingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}", self.0)
+    }
+}
+
+impl FromStr for RingKey {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        u64::from_str_radix(text, 16).map(Self)
     }
 }
 

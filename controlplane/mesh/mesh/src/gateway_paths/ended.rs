@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use weft_model::discovery_chain::Target;
 use weft_model::replication::{Listing, Origin};
+use weft_names::gateway_path::RingKey;
 use weft_state::{Instance, StateView};
 
 use super::choice::{RANKS, path_address};
@@ -18,7 +19,7 @@ pub fn ended_paths(view: &StateView<'_>, origin: &Origin, target: &Target) -> BT
     let (instances, excluded) = instances_and_excluded_keys(view, origin, target);
     let destinations = Vec::from_iter(instances.iter().map(|instance| {
         let key = ring_key(instance);
-        let is_lost = is_unhealthy(instance) || excluded.contains(&key.to_string());
+        let is_lost = is_unhealthy(instance) || excluded.contains(&key);
         (key, is_lost.then_some(instance))
     }));
 
@@ -51,20 +52,20 @@ fn instances_and_excluded_keys(
     view: &StateView<'_>,
     origin: &Origin,
     target: &Target,
-) -> (Vec<Instance>, BTreeSet<String>) {
+) -> (Vec<Instance>, BTreeSet<RingKey>) {
     let listed = view.imported(origin, &Listing::Connect(target.service.clone()));
     match origin {
         // A subset can exclude the instances with a warning.
         Origin::Datacenter(_) => {
             let members = endpoints::instances(view, Some(origin), target);
             let excluded = members.iter().filter(|(_, weight)| weight.is_none());
-            (listed, excluded.map(|(instance, _)| ring_key(instance).to_string()).collect())
+            (listed, excluded.map(|(instance, _)| ring_key(instance)).collect())
         }
         // A peer lists applications, which can be healthy although their sidecars are not.
         Origin::Peer(_) => {
             let unreached = unreached_keys(&listed).unwrap_or_default();
             let applications = view.imported(origin, &Listing::Service(target.service.clone()));
-            (applications, unreached.into_iter().map(str::to_owned).collect())
+            (applications, unreached)
         }
     }
 }

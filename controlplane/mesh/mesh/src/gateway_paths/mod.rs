@@ -150,7 +150,7 @@ fn at_peer(view: &StateView<'_>, origin: &Origin, target: &Target) -> Option<(St
     for application in view.imported(origin, &Listing::Service(target.service.clone())) {
         let key = ring_key(&application);
         let has_port = target.port.is_empty() || application.service.value.port_named(&target.port).is_some();
-        if has_port && !unreached.contains(key.to_string().as_str()) {
+        if has_port && !unreached.contains(&key) {
             instances.extend(weight(&application, false).map(|weight| Stop::new(key, weight, None)));
         }
     }
@@ -158,8 +158,9 @@ fn at_peer(view: &StateView<'_>, origin: &Origin, target: &Target) -> Option<(St
 }
 
 /// The keys of the healthy applications that a peer's gateways for a service do not reach.
-fn unreached_keys(gateways: &[Instance]) -> Option<BTreeSet<&str>> {
-    Some(gateways.first()?.service.value.meta.get(OFFERS_PATHS)?.split(' ').collect())
+fn unreached_keys(gateways: &[Instance]) -> Option<BTreeSet<RingKey>> {
+    let list = gateways.first()?.service.value.meta.get(OFFERS_PATHS)?;
+    Some(list.split(' ').filter_map(|key| key.parse().ok()).collect())
 }
 
 fn all_offer_paths(gateways: &[Instance]) -> bool {
