@@ -49,6 +49,7 @@ pub mod source_networks;
 mod subscriptions;
 pub mod text;
 pub mod trust;
+pub mod withdrawal;
 pub mod write_notices;
 
 pub use mesh::{Mesh, PrivateKeyError, Scope, UnsealError, Unsealer};

@@ -1,6 +1,7 @@
 //! Several datacenters, each a cluster of real servers: requests for each other, replication, joining and promotion.
 
 mod corpus;
+mod departures;
 mod detach;
 mod forwarding;
 mod joining;

@@ -32,6 +32,33 @@ pub(super) async fn dig(server: &Server, name: &str, kind: &str) -> String {
 }
 
 #[tokio::test]
+async fn maintenance_and_the_end_of_a_pod_at_a_peer_are_no_failed_checks() {
+    let clusters = two_clusters("").await;
+    let [east, west] = &clusters.servers[..] else { unreachable!() };
+    register(east, "api", "critical").await;
+    export(east, "customer", &["api"]).await;
+    peer(east, west).await;
+
+    let is_listed = |edges: &Value| edges["SickInstances"].to_string().contains("api on host fails a health check");
+    until(west, "/v1/weft/edges", is_listed).await;
+
+    let maintenance = json!({"Name": "_service_maintenance:api", "ServiceID": "api", "Status": "critical"});
+    let proxy = json!({"DestinationServiceName": "api", "DestinationServiceID": "api"});
+    let meta = json!({"weft-terminating": "true"});
+    let sidecar = json!({"Kind": "connect-proxy", "Service": "api-proxy", "Port": 81, "Proxy": proxy, "Meta": meta});
+    let cases =
+        [("Check", maintenance, "CheckID", "_service_maintenance:api"), ("Service", sidecar, "ServiceID", "api-proxy")];
+
+    for (field, value, id_field, id) in cases {
+        put(east, "/v1/catalog/register", json!({"Node": "host", "Address": "127.0.0.77", field: value})).await;
+        until(west, "/v1/weft/edges", |edges| !is_listed(edges)).await;
+
+        put(east, "/v1/catalog/deregister", json!({"Node": "host", id_field: id})).await;
+        until(west, "/v1/weft/edges", is_listed).await;
+    }
+}
+
+#[tokio::test]
 async fn a_peer_reads_what_is_exported_to_it_and_nothing_else() {
     let acls =
         format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ initial_management = \"{ROOT}\" }} }}");

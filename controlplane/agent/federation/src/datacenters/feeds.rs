@@ -13,6 +13,7 @@ use weft_base::backoff::Backoff;
 use weft_host::limits::COPIED_SERVICES_MAX;
 use weft_host::pool::Queue;
 use weft_mesh::gateway_paths::{forwards_paths, offer_paths};
+use weft_mesh::withdrawal;
 use weft_model::catalog::ServiceKind;
 use weft_model::datacenter::OtherDatacenter;
 use weft_model::names::WILDCARD;
@@ -264,6 +265,9 @@ impl Selection for MeshEndpoints {
             view.add_application_ports(&mut exported);
             if *listing == Listing::MeshGateways && forwards_paths(view, &exported.service) {
                 offer_paths(&mut exported, &[]);
+            }
+            if withdrawal::applies_here(view, instance) {
+                withdrawal::mark(&mut exported);
             }
             exported
         };

@@ -1,16 +1,16 @@
 //! The rows that a peer gets: the description of this cluster, and the instances of the services that are exported to it.
 //!
 //! A peer learns nothing about sidecars and checks. The mesh endpoints of a service are the mesh gateways, and each
-//! instance has one check with its overall status.
+//! instance has one check with its overall status, and a mark if it was withdrawn on purpose.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use weft_mesh::gateway_paths::{forwards_paths, offer_paths, unreached_applications};
+use weft_mesh::gateway_paths::{forwards_paths, offer_paths, ring_key, unreached_applications};
 use weft_mesh::memo::Memo;
 use weft_mesh::peers::{exported_target, local_target};
-use weft_mesh::{Mesh, last_resort};
+use weft_mesh::{Mesh, last_resort, withdrawal};
 use weft_model::catalog::{Locality, Meta, Node, Proxy, Service, ServiceKind, ServicePort};
 use weft_model::health::{Check, CheckStatus, Definition, aggregate};
 use weft_model::peering::PeerCluster;
@@ -160,19 +160,16 @@ impl Selection for Exported {
         match listing {
             Listing::MeshGateways => {
                 let export = |found: &Instance| {
-                    if is_last_resort(view, found) { as_last_resort(gateway(found)) } else { gateway(found) }
+                    let mut exported = gateway(found);
+                    if withdrawal::applies(found) {
+                        withdrawal::mark(&mut exported);
+                    }
+                    if is_last_resort(view, found) { as_last_resort(exported) } else { exported }
                 };
                 gateways().value.iter().map(export).collect()
             }
             Listing::Connect(name) => self.mesh_endpoints(view, name, &gateways().value),
-            Listing::Service(name) => {
-                let instances = view.instances(name);
-                instances
-                    .iter()
-                    .filter(|instance| instance.service.value.kind == ServiceKind::Typical)
-                    .map(instance)
-                    .collect()
-            }
+            Listing::Service(name) => applications(view, name),
         }
     }
 }
@@ -235,10 +232,21 @@ impl Exported {
     }
 }
 
-/// An instance of an exported service.
-fn instance(found: &Instance) -> ImportedInstance {
-    let service = Service { proxy: None, sidecar_of: None, ..Service::clone(&found.service.value) };
-    with_check(Arc::clone(&found.node.value), service, status(found))
+/// The instances of an exported service. Each stands for its sidecar too, which the peer does not see.
+fn applications(view: &StateView<'_>, name: &ServiceName) -> Vec<ImportedInstance> {
+    let sidecars = view.connect_instances(name);
+    let serving = BTreeSet::from_iter(sidecars.iter().filter(|sidecar| !withdrawal::applies(sidecar)).map(ring_key));
+    let withdrawn = BTreeSet::from_iter(sidecars.iter().map(ring_key).filter(|key| !serving.contains(key)));
+
+    let export = |found: &Instance| {
+        let service = Service { proxy: None, sidecar_of: None, ..Service::clone(&found.service.value) };
+        let mut exported = with_check(Arc::clone(&found.node.value), service, status(found));
+        if withdrawal::applies(found) || withdrawn.contains(&ring_key(found)) {
+            withdrawal::mark(&mut exported);
+        }
+        exported
+    };
+    view.instances(name).iter().filter(|found| found.service.value.kind == ServiceKind::Typical).map(export).collect()
 }
 
 /// A mesh gateway: only its name, its WAN address and its locality.

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use weft_mesh::endpoints::{self, OUTBOUND_ONLY, TERMINATING};
-use weft_mesh::last_resort;
+use weft_mesh::withdrawal::{self, critical_checks};
+use weft_mesh::{endpoints, last_resort};
 use weft_model::acl::{AccessLevel, Permission, permission};
 use weft_model::catalog::ServiceKind;
 use weft_model::discovery_chain::Target;
-use weft_model::health::{Check, CheckStatus, SERF_HEALTH};
+use weft_model::health::{CheckStatus, SERF_HEALTH};
 use weft_model::replication::{Listing, Origin};
 use weft_model::{Datacenter, NodeName, ServiceId, ServiceName};
 use weft_state::{Instance, StateView};
@@ -66,7 +66,7 @@ pub fn excluded(
     rows
 }
 
-/// The rows for one list of another cluster. A copy does not say whether its check has failed because of maintenance.
+/// The rows for one list of another cluster.
 fn imported_rows(view: &StateView<'_>, origin: &Origin, listing: &Listing) -> Vec<SickRow> {
     // A peer lists its gateways in place of sidecars, so its applications stand for those.
     let (datacenter, peer) = match (origin, listing) {
@@ -77,8 +77,9 @@ fn imported_rows(view: &StateView<'_>, origin: &Origin, listing: &Listing) -> Ve
 
     let (mut critical, healthy): (Vec<_>, Vec<_>) =
         view.imported(origin, listing).into_iter().partition(|instance| critical_checks(instance).next().is_some());
-    critical
-        .retain(|instance| instance.service.value.kind != ServiceKind::TerminatingGateway && !is_withdrawn(instance));
+    critical.retain(|instance| {
+        instance.service.value.kind != ServiceKind::TerminatingGateway && !withdrawal::applies(instance)
+    });
 
     let mut rows = Vec::new();
     for instance in &critical {
@@ -108,27 +109,7 @@ fn with_critical_check(view: &StateView<'_>) -> BTreeSet<(NodeName, ServiceId)> 
 fn should_get_calls(view: &StateView<'_>, instance: &Instance) -> bool {
     let service = &instance.service.value;
     let is_in_mesh = service.kind == ServiceKind::ConnectProxy || service.native;
-    is_in_mesh && !is_withdrawn_here(view, instance)
-}
-
-/// Whether an instance of this datacenter was taken out of load balancing on purpose.
-pub(super) fn is_withdrawn_here(view: &StateView<'_>, instance: &Instance) -> bool {
-    // The maintenance of an application reaches its sidecar only as a failed alias check, which not every sidecar has.
-    let application = locate::name(instance);
-    let is_maintained =
-        || view.instance_checks(&application.node, &application.id).iter().any(|check| check.value.is_maintenance());
-    is_withdrawn(instance) || (critical_checks(instance).next().is_some() && is_maintained())
-}
-
-/// Whether an instance's own registration says that it should get no calls.
-pub(super) fn is_withdrawn(instance: &Instance) -> bool {
-    let meta = &instance.service.value.meta;
-    let only_calls = meta.get(OUTBOUND_ONLY).is_some_and(|value| value == "true");
-    only_calls || meta.contains_key(TERMINATING) || critical_checks(instance).any(Check::is_maintenance)
-}
-
-fn critical_checks(instance: &Instance) -> impl Iterator<Item = &Check> {
-    instance.checks.iter().map(|check| &*check.value).filter(|check| check.status == CheckStatus::Critical)
+    is_in_mesh && !withdrawal::applies_here(view, instance)
 }
 
 fn rows_of(view: &StateView<'_>, local: &Datacenter, service: &ServiceName, instances: &[Instance]) -> Vec<SickRow> {

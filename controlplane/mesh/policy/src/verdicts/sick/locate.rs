@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use weft_mesh::bridges::Bridges;
 use weft_mesh::endpoints::TERMINATING;
-use weft_mesh::{ProxyId, endpoints};
+use weft_mesh::{ProxyId, endpoints, withdrawal};
 use weft_model::Datacenter;
 use weft_model::catalog::{ContainerPlaces, ServiceKind};
 use weft_model::discovery_chain::Target;
@@ -13,7 +13,6 @@ use weft_model::replication::{Listing, Origin};
 use weft_state::{Instance, StateView};
 
 use super::InstanceName;
-use super::excluded::{is_withdrawn, is_withdrawn_here};
 use crate::observed::CalledTarget;
 
 pub(super) struct Locator<'a> {
@@ -46,8 +45,8 @@ impl<'a> Locator<'a> {
             is_terminating && endpoints::count(view, local, &chain_target(target, local)).healthy == 0
         };
         let is_in_service = |instance: &&Instance| match origin(target) {
-            Some(_) => !is_withdrawn(instance),
-            None => !is_withdrawn_here(view, instance) || has_no_successor(instance),
+            Some(_) => !withdrawal::applies(instance),
+            None => !withdrawal::applies_here(view, instance) || has_no_successor(instance),
         };
         let locate = || {
             listening_at(&candidates(view, target), address, bridges.as_ref()).into_iter().find(is_in_service).map(name)

@@ -5,12 +5,11 @@ use std::net::SocketAddr;
 
 use weft_mesh::call::Router;
 use weft_mesh::gateway_paths::{Culprit, blame, ended_paths, paths_with, ring_key};
-use weft_mesh::{ProxyId, mesh_gateways};
+use weft_mesh::{ProxyId, mesh_gateways, withdrawal};
 use weft_model::discovery_chain::Target;
 use weft_model::replication::{Listing, Origin};
 use weft_state::Instance;
 
-use super::excluded::is_withdrawn;
 use super::{Subject, is_listed, locate};
 use crate::observed::{CalledTarget, SickEndpoint};
 
@@ -47,7 +46,8 @@ pub(super) fn subject(
         let list = || targets.iter().flat_map(|target| ended_paths(router.view, &origin, target)).collect();
         let ended = ended.entry(endpoint.target.clone()).or_insert_with(list);
 
-        let names = Vec::from_iter(ended.get(&address)?.iter().filter(|part| !is_withdrawn(part)).map(locate::name));
+        let names =
+            Vec::from_iter(ended.get(&address)?.iter().filter(|part| !withdrawal::applies(part)).map(locate::name));
         return (!names.is_empty()).then_some(Subject::OneOf(names));
     };
 

@@ -1,0 +1,44 @@
+//! Tells the instances that were taken out of load balancing on purpose from those that have failed.
+//!
+//! Another cluster sees too little of an instance to tell the two apart, so the exporter marks its copy.
+
+use std::sync::Arc;
+
+use weft_model::health::{Check, CheckStatus};
+use weft_model::replication::ImportedInstance;
+use weft_state::{Instance, StateView};
+
+use crate::endpoints::TERMINATING;
+
+/// The key in the metadata of a marked copy. Clusters of all versions must agree on it.
+const WITHDRAWN: &str = "weft-withdrawn";
+
+/// Whether an instance of this datacenter is in maintenance, is terminating, or only makes calls.
+#[must_use]
+pub fn applies_here(view: &StateView<'_>, instance: &Instance) -> bool {
+    // The maintenance of an application reaches its sidecar only as a failed alias check, which not every sidecar has.
+    let has_failed_check = critical_checks(instance).next().is_some();
+    let is_application_maintained = || {
+        let checks = view.instance_checks(&instance.node.value.name, instance.service.value.application_id());
+        checks.iter().any(|check| check.value.is_maintenance())
+    };
+    applies(instance) || (has_failed_check && is_application_maintained())
+}
+
+/// Whether the instance itself shows that, as the copy of another cluster's instance has to.
+#[must_use]
+pub fn applies(instance: &Instance) -> bool {
+    let service = &instance.service.value;
+    let is_marked = [TERMINATING, WITHDRAWN].into_iter().any(|key| service.meta.contains_key(key));
+    is_marked || service.is_outbound_only() || critical_checks(instance).any(Check::is_maintenance)
+}
+
+/// Tells the importer of an instance that it was withdrawn. Older clusters ignore that.
+pub fn mark(exported: &mut ImportedInstance) {
+    Arc::make_mut(&mut exported.service).meta.insert(WITHDRAWN.to_owned(), "true".to_owned());
+}
+
+/// The checks that take an instance out of load balancing.
+pub fn critical_checks(instance: &Instance) -> impl Iterator<Item = &Check> {
+    instance.checks.iter().map(|check| &*check.value).filter(|check| check.status == CheckStatus::Critical)
+}
