@@ -67,6 +67,25 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
     replaced(routing, &replacements)
 }
 
+/// The backends of all resolvers that are instances of `service` in this datacenter.
+pub(crate) fn selections_of(view: &StateView<'_>, service: &ServiceName) -> Vec<Selection> {
+    let mut selections = Vec::new();
+    for resolver in view.documents::<ServiceResolver>() {
+        for backends in resolver.ports.iter().map(|port| &port.backends).chain([&resolver.backends]) {
+            let has_standby = backends.iter().any(|backend| backend.standby);
+            let local = backends.iter().filter(|backend| !backend.standby && backend.service == service.as_str());
+
+            selections.extend(local.map(|backend| Selection {
+                pool: resolver.name.clone(),
+                backend: backend.clone(),
+                client: None,
+                has_standby,
+            }));
+        }
+    }
+    selections
+}
+
 /// Gives the backends of a resolver its load balancer, instead of those of their services.
 fn balance(pooled: &mut Routing, balancer: &LoadBalancer, defaults: Defaults) {
     for forward in pooled.forwards() {

@@ -326,15 +326,7 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
 
     // `origin` is `None` for the local datacenter. An instance without a weight must not be called.
     let origin = origin(target, local);
-    let mut instances = instances(view, origin.as_ref(), target);
-    if target.selection.is_some() && instances.iter().all(|(_, weight)| weight.is_none()) && !has_failover(view, target)
-    {
-        // No instance of the backend is healthy. As with kube-proxy, terminating ones serve until their successors are
-        // known.
-        for (instance, weight) in &mut instances {
-            *weight = instance.service.value.meta.contains_key(TERMINATING).then_some(1);
-        }
-    }
+    let instances = instances_or_terminating(view, origin.as_ref(), target);
 
     let lacks_port = instances.is_empty() && !target.port.is_empty() && target.selection.is_none();
     let of_instances = |instances| Endpoints::of(instances, &target.port, Network::to(origin.as_ref()));
@@ -367,6 +359,20 @@ pub(crate) fn endpoints(mesh: &Mesh, view: &StateView<'_>, target: &Target, mode
         if mode == GatewayMode::Remote { remote.value.clone() } else { mesh.gateways(view, None).value.clone() };
     first_hop.is_last_resort |= direct.is_last_resort || remote.value.is_last_resort;
     first_hop
+}
+
+/// Like [`instances`], but the terminating ones have a weight too if a backend has no healthy instance and no failover.
+/// As with kube-proxy, they serve until their successors are known.
+pub(crate) fn instances_or_terminating(view: &StateView<'_>, origin: Option<&Origin>, target: &Target) -> Weighted {
+    let mut instances = instances(view, origin, target);
+    let has_healthy = instances.iter().any(|(_, weight)| weight.is_some());
+
+    if target.selection.is_some() && !has_healthy && !has_failover(view, target) {
+        for (instance, weight) in &mut instances {
+            *weight = instance.service.value.meta.contains_key(TERMINATING).then_some(1);
+        }
+    }
+    instances
 }
 
 /// The endpoints of a target in another datacenter, as the gateways there see them.

@@ -4,11 +4,13 @@
 
 use std::sync::Arc;
 
+use weft_model::discovery_chain::{Client, Selection, Target};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::replication::ImportedInstance;
 use weft_state::{Instance, StateView};
 
-use crate::endpoints::TERMINATING;
+use crate::backends;
+use crate::endpoints::{TERMINATING, instances_or_terminating};
 
 /// The key in the metadata of a marked copy. Clusters of all versions must agree on it.
 const WITHDRAWN: &str = "weft-withdrawn";
@@ -31,6 +33,24 @@ pub fn applies(instance: &Instance) -> bool {
     let service = &instance.service.value;
     let is_marked = [TERMINATING, WITHDRAWN].into_iter().any(|key| service.meta.contains_key(key));
     is_marked || service.is_outbound_only() || critical_checks(instance).any(Check::is_maintenance)
+}
+
+/// Whether a backend sends calls to a withdrawn sidecar of a local target all the same: because the backend has no other
+/// instance, or ignores checks.
+#[must_use]
+pub fn keeps_calls(view: &StateView<'_>, target: &Target, sidecar: &Instance) -> bool {
+    let node = &sidecar.node.value.name;
+    let is_called = |(instance, weight): &(Instance, Option<u32>)| {
+        weight.is_some() && instance.node.value.name == *node && instance.service.value.id == sidecar.service.value.id
+    };
+
+    backends::selections_of(view, &target.service).into_iter().any(|selection| {
+        // Only the callers on its own node reach the instance of a node-local backend.
+        let client = Some(Client { node: node.clone(), address: Arc::default() });
+        let port = selection.backend.port_name.clone();
+        let backend = Target { port, selection: Some(Arc::new(Selection { client, ..selection })), ..target.clone() };
+        instances_or_terminating(view, None, &backend).iter().any(is_called)
+    })
 }
 
 /// Tells the importer of an instance that it was withdrawn. Older clusters ignore that.

@@ -100,16 +100,37 @@ fn lost_attempts_outlast_a_failed_check_but_not_maintenance() {
 }
 
 #[test]
-fn a_terminating_pod_is_listed_only_while_no_other_instance_is_healthy() {
+fn a_terminating_pod_is_listed_only_while_a_backend_calls_it() {
     let reports = [report("web-2", endpoint(SECOND, Failing, Ejected, 5))];
     let Command::Register(mut pods) = sidecars(vec![("api".to_owned(), "db".to_owned()); 2]) else { panic!() };
     pods.services[1].service.meta.insert(TERMINATING.to_owned(), "true".to_owned());
+    pods.services[1].service.tags = vec!["canary".to_owned()];
+    let with_successor = after(&registered(), [Command::Register(pods), critical("ready-1", "api-1")]);
+    let alone = after(&with_successor, [critical("ready-0", "api-0")]);
 
-    let state = after(&registered(), [Command::Register(pods), critical("ready-1", "api-1")]);
-    assert!(rows_in(&state, &reports, &|_| true).is_empty());
+    let all = json!({"Service": "api"});
+    let standby = json!({"Service": "api", "Datacenter": "dc2", "Standby": true});
+    let cases = [
+        (&with_successor, json!([all]), false),
+        (&with_successor, json!([all, {"Service": "api", "Tags": ["canary"]}]), true),
+        (&with_successor, json!([{"Service": "api", "IncludeUnhealthy": true}]), true),
+        (&alone, json!([all]), true),
+        (&alone, json!([all, standby]), false),
+        (&alone, json!([{"Service": "api", "Tags": ["stable"]}]), false),
+        (&alone, json!([]), false),
+    ];
 
-    let found = rows_in(&after(&state, [critical("ready-0", "api-0")]), &reports, &|_| true);
-    assert!(found[0].fault && found[0].message.starts_with("api: api-1 on n1 answers with errors"));
+    for (state, backends, is_listed) in cases {
+        let ports = json!([{"Port": 80, "Backends": backends}]);
+        for (field, value) in [("Backends", &backends), ("Ports", &ports)] {
+            let resolver = entry(json!({"Kind": "service-resolver", "Name": "front", field: value}));
+            let found = rows_in(&after(state, [resolver]), &reports, &|_| true);
+
+            let names_pod =
+                |row: &SickRow| row.fault && row.message.starts_with("api: api-1 on n1 answers with errors");
+            assert_eq!(found.iter().any(names_pod), is_listed, "{value}");
+        }
+    }
 }
 
 #[test]

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use weft_mesh::bridges::Bridges;
-use weft_mesh::endpoints::TERMINATING;
 use weft_mesh::{ProxyId, endpoints, withdrawal};
 use weft_model::Datacenter;
 use weft_model::catalog::{ContainerPlaces, ServiceKind};
@@ -39,14 +38,10 @@ impl<'a> Locator<'a> {
         let local = self.local;
         let bridges = Bridges::of(view, caller);
 
-        // Terminating pods can keep their calls until another instance is healthy.
-        let has_no_successor = |instance: &Instance| {
-            let is_terminating = instance.service.value.meta.contains_key(TERMINATING);
-            is_terminating && endpoints::count(view, local, &chain_target(target, local)).healthy == 0
-        };
+        let keeps_calls = |instance: &Instance| withdrawal::keeps_calls(view, &chain_target(target, local), instance);
         let is_in_service = |instance: &&Instance| match origin(target) {
             Some(_) => !withdrawal::applies(instance),
-            None => !withdrawal::applies_here(view, instance) || has_no_successor(instance),
+            None => !withdrawal::applies_here(view, instance) || keeps_calls(instance),
         };
         let locate = || {
             listening_at(&candidates(view, target), address, bridges.as_ref()).into_iter().find(is_in_service).map(name)
