@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use crate::core::Core;
 use crate::transport::PeerAddress;
-use crate::types::{Metrics, Vote};
+use crate::types::{StoredMembership, Vote};
 
 /// The followers start elections one after another, this far apart, so that they do not split the votes. On
 /// disks that sync in some milliseconds an election takes less time than this; on slower disks further
@@ -67,7 +67,7 @@ struct LostLeader {
 }
 
 async fn on_stream_end(core: Arc<Core>, from: u64) {
-    let Some(lost_leader) = lost_leader(&core, from) else { return };
+    let Some(lost_leader) = lost_leader(&core, from).await else { return };
     if !has_ended(&core, &lost_leader.address).await {
         return;
     }
@@ -106,24 +106,28 @@ pub(crate) async fn release_lease(core: &Core, vote: &Vote, leader: u64) {
 /// turn.
 fn has_successor(core: &Core, vote: &Vote) -> bool {
     let now = core.raft.metrics().borrow_watched().vote;
-    now.committed && now != *vote || core.stop.is_cancelled()
+    now.committed && now.leader_id.term > vote.leader_id.term || core.stop.is_cancelled()
 }
 
 /// The leader with the id `leader`, if this server follows it and may succeed it.
-fn lost_leader(core: &Core, leader: u64) -> Option<LostLeader> {
-    let metrics = core.raft.metrics();
-    let metrics = metrics.borrow_watched();
-    let (election_rank, voters) = election_rank(&metrics, core.id, leader)?;
-    let server = metrics.membership_config.get_node(&leader)?;
-    let address = core.peers.address(leader, &server.address);
-    Some(LostLeader { vote: metrics.vote, address, name: server.name.clone(), election_rank, voters })
-}
-
-fn election_rank(metrics: &Metrics, id: u64, leader: u64) -> Option<(u32, u32)> {
-    if metrics.current_leader != Some(leader) || leader == id || !metrics.vote.committed {
+///
+/// The question waits in openraft's queue behind the leader's last frames. The metrics may not show these yet, although
+/// they grant a lease.
+async fn lost_leader(core: &Core, leader: u64) -> Option<LostLeader> {
+    let state = core.raft.with_raft_state(|state| (*state.vote_ref(), Arc::clone(state.membership_state.effective())));
+    let (vote, membership) = state.await.ok()?;
+    if !vote.committed || vote.leader_id.voted_for != leader {
         return None;
     }
-    let successors: Vec<u64> = metrics.membership_config.voter_ids().filter(|voter| *voter != leader).collect();
+
+    let (election_rank, voters) = election_rank(&membership, core.id, leader)?;
+    let server = membership.get_node(&leader)?;
+    let address = core.peers.address(leader, &server.address);
+    Some(LostLeader { vote, address, name: server.name.clone(), election_rank, voters })
+}
+
+fn election_rank(membership: &StoredMembership, id: u64, leader: u64) -> Option<(u32, u32)> {
+    let successors: Vec<u64> = membership.voter_ids().filter(|voter| *voter != leader).collect();
     let election_rank = successors.iter().position(|voter| *voter == id)?;
     Some((u32::try_from(election_rank).ok()?, u32::try_from(successors.len()).ok()?))
 }

@@ -72,7 +72,7 @@ impl MemoryNet {
         self.servers.lock().insert(id, Attached { inbound, gone: CancellationToken::new() });
     }
 
-    /// Makes a server unreachable, as if its process had ended.
+    /// Makes a server unreachable and ends its streams, as if its process had ended.
     pub fn detach(&self, id: u64) {
         if let Some(attached) = self.servers.lock().remove(&id) {
             attached.gone.cancel();
@@ -221,7 +221,8 @@ impl Transport for MemoryTransport {
             reach(net.deliver(to, from, Instant::now()).await)?;
             let server = net.find(to)?;
             let gone = server.gone.clone().cancelled_owned();
-            let frames = Arc::clone(&net).deliver_frames(from, to, frames).take_until(gone);
+            let caller_gone = net.find(from)?.gone.cancelled_owned();
+            let frames = Arc::clone(&net).deliver_frames(from, to, frames).take_until(gone).take_until(caller_gone);
             let served = server.inbound.stream(caller, method, frames.boxed()).await;
             let served = served.map_err(|refusal| TransportError::Refused(refusal.0))?;
             let gone = server.gone.cancelled_owned();

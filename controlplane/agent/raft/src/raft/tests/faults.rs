@@ -23,6 +23,9 @@ async fn writes_continue_after_the_leader_is_killed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_before_its_lease_expires() {
     let mut cluster = Cluster::with(3, patient()).await;
+
+    // A follower learns the leader's address from the first log entry.
+    cluster.settle().await;
     let leader = cluster.leader().await;
     cluster.node(leader).write("before").await.unwrap();
     cluster.kill(leader);
@@ -31,6 +34,31 @@ async fn a_killed_leader_is_replaced_before_its_lease_expires() {
     cluster.node(left[0]).write("after").await.unwrap();
     let failover = since.elapsed();
     assert!(failover < Duration::from_secs(5), "{failover:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_has_not_yet_read_the_first_entries_of_a_killed_leader_releases_its_lease() {
+    let mut cluster = Cluster::with(3, patient()).await;
+    cluster.settle().await;
+    let first = cluster.leader().await;
+    let [second, busy] = cluster.others(first)[..] else { unreachable!() };
+
+    // As behind a slow disk, all messages queue up in front of this follower's Raft core.
+    let (resume, paused) = std::sync::mpsc::channel::<()>();
+    let pause = move |_: &_| assert!(tokio::task::block_in_place(|| paused.recv()).is_err());
+    cluster.node(busy).raft.core.raft.external_request(pause).await.unwrap();
+
+    cluster.node(first).raft.transfer_leader(Some(second)).await.unwrap();
+    cluster.node(second).write("before").await.unwrap();
+    cluster.kill(second);
+
+    // The follower sees the end of the leader's streams first.
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    drop(resume);
+
+    let since = Instant::now();
+    cluster.node(first).write("after").await.unwrap();
+    assert!(since.elapsed() < Duration::from_secs(5), "{:?}", since.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
