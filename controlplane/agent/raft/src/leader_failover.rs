@@ -28,10 +28,6 @@ const ELECTION_STAGGER: Duration = Duration::from_millis(80);
 /// How long the leader's process may take to close its sockets when it ends.
 const SOCKET_CLOSE_MAX: Duration = Duration::from_millis(20);
 
-/// The maximum number of elections that each follower starts after the leader's process has ended. After them, the
-/// usual election timeout applies.
-const ATTEMPTS: usize = 12;
-
 /// Held by the stream on which another server sends log entries. When the stream ends, it drops this value,
 /// which starts the check whether the leader's process has ended.
 pub(crate) struct LeaderWatch {
@@ -72,16 +68,36 @@ async fn on_stream_end(core: Arc<Core>, from: u64) {
         return;
     }
     tracing::debug!(server = lost_leader.name, "the leader's process has ended: starting an election");
-    let mut pause = ELECTION_STAGGER * lost_leader.election_rank + ELECTION_STAGGER / 8;
-    for _ in 0..ATTEMPTS {
+
+    for pause in election_pauses(lost_leader.election_rank, lost_leader.voters, core.config.election_timeout) {
         release_lease(&core, &lost_leader.vote, from).await;
-        sleep(pause).await;
-        let is_unfit = core.progress.space.is_full();
-        if is_unfit || has_successor(&core, &lost_leader.vote) || core.raft.trigger().elect(true).await.is_err() {
+        let is_stopped = core.stop.run_until_cancelled(sleep(pause)).await.is_none();
+        if is_stopped || core.progress.space.is_full() {
             return;
         }
-        pause = ELECTION_STAGGER * lost_leader.voters;
+
+        // The turns go on after a successor has won. A rival that has passed its pre-vote can still depose it, but cannot
+        // win without the successor's first entry.
+        if !has_successor(&core, &lost_leader.vote) && core.raft.trigger().elect(true).await.is_err() {
+            return;
+        }
     }
+}
+
+/// The pause before each election of the follower with this rank. The followers take turns in rounds.
+///
+/// On slow disks an election outlasts its turn, and the next one interrupts it. So the turns double in each round, until
+/// they are as long as the usual election timeout, which applies from then on.
+fn election_pauses(rank: u32, voters: u32, election_timeout: Duration) -> Vec<Duration> {
+    let mut turn = ELECTION_STAGGER;
+    let mut pauses = vec![turn * rank + turn / 8];
+
+    while turn < election_timeout {
+        let rest_of_round = turn * (voters - rank);
+        turn *= 2;
+        pauses.push(rest_of_round + turn * rank);
+    }
+    pauses
 }
 
 /// Whether the leader's port refuses connections. Checks twice, because an ending process does not close all
@@ -106,7 +122,7 @@ pub(crate) async fn release_lease(core: &Core, vote: &Vote, leader: u64) {
 /// turn.
 fn has_successor(core: &Core, vote: &Vote) -> bool {
     let now = core.raft.metrics().borrow_watched().vote;
-    now.committed && now.leader_id.term > vote.leader_id.term || core.stop.is_cancelled()
+    now.committed && now.leader_id.term > vote.leader_id.term
 }
 
 /// The leader with the id `leader`, if this server follows it and may succeed it.
@@ -130,4 +146,20 @@ fn election_rank(membership: &StoredMembership, id: u64, leader: u64) -> Option<
     let successors: Vec<u64> = membership.voter_ids().filter(|voter| *voter != leader).collect();
     let election_rank = successors.iter().position(|voter| *voter == id)?;
     Some((u32::try_from(election_rank).ok()?, u32::try_from(successors.len()).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_followers_take_turns_that_double_in_each_round() {
+        let starts = |rank| {
+            let pauses = election_pauses(rank, 2, Duration::from_millis(400));
+            Vec::from_iter((1..=pauses.len()).map(|count| pauses[..count].iter().sum::<Duration>().as_millis()))
+        };
+
+        assert_eq!(starts(0), [10, 170, 490, 1130]);
+        assert_eq!(starts(1), [90, 330, 810, 1770]);
+    }
 }
