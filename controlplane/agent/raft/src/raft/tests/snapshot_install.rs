@@ -6,9 +6,13 @@ use crate::testing::{Cluster, LinkState, PATIENCE};
 
 /// Writes a raft snapshot on every server but one, and purges the log below it.
 async fn purged(cluster: &Cluster, but: u64) -> u64 {
+    let written = cluster.nodes.values().map(|node| node.raft.core.progress.applied()).max().unwrap();
+
     let mut snapshot = 0;
     for id in cluster.others(but) {
         let node = cluster.node(id);
+        // A write needs only a quorum, so this server may not have applied anything yet.
+        tokio::time::timeout(PATIENCE, node.raft.core.progress.wait_applied(written)).await.unwrap();
         node.raft.trigger_snapshot().await.unwrap();
         snapshot = node.raft.status().last_snapshot_index;
         let core = &node.raft.core.raft;
