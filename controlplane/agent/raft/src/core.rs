@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use weft_state::Store;
@@ -44,6 +45,8 @@ pub(crate) struct Core {
     pub(crate) store: Arc<Store>,
     pub(crate) hashes: Arc<Hashes>,
     pub(crate) last_contact: LastContact,
+    /// Wakes the task that checks whether the leader's process has ended.
+    pub(crate) append_stream_ended: Notify,
     pub(crate) reports: Reports,
     /// The term of the vote that was on the disk when this server started.
     pub(crate) term_at_start: Option<u64>,

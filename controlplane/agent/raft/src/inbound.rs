@@ -96,7 +96,7 @@ impl Inbound for PeerHandler {
             refuse_without_space(&core, method)?;
 
             match method {
-                Method::Append => Ok(append::serve(core, from.id, frames)),
+                Method::Append => Ok(append::serve(core, frames)),
                 Method::Propose => Ok(propose::serve(core, frames)),
                 Method::Snapshot => snapshot::serve(core, receiving, frames),
                 Method::Vote

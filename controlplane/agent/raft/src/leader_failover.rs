@@ -12,9 +12,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::core::Core;
 use crate::transport::PeerAddress;
@@ -28,32 +28,18 @@ const ELECTION_STAGGER: Duration = Duration::from_millis(80);
 /// How long the leader's process may take to close its sockets when it ends.
 const SOCKET_CLOSE_MAX: Duration = Duration::from_millis(20);
 
-/// Held by the stream on which another server sends log entries. When the stream ends, it drops this value,
+/// Held by each stream on which another server sends log entries. When the stream ends, it drops this value,
 /// which starts the check whether the leader's process has ended.
-pub(crate) struct LeaderWatch {
-    core: Arc<Core>,
-    from: u64,
-}
-
-impl LeaderWatch {
-    pub(crate) fn new(core: Arc<Core>, from: u64) -> Self {
-        Self { core, from }
-    }
-}
+pub(crate) struct LeaderWatch(pub(crate) Arc<Core>);
 
 impl Drop for LeaderWatch {
     fn drop(&mut self) {
-        if self.core.stop.is_cancelled() {
-            return;
-        }
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(on_stream_end(Arc::clone(&self.core), self.from));
-        }
+        self.0.append_stream_ended.notify_one();
     }
 }
 
-/// The leader that this server followed until the leader's stream ended.
-struct LostLeader {
+/// The leader that this server followed when a stream ended.
+struct FollowedLeader {
     vote: Vote,
     address: PeerAddress,
     name: String,
@@ -62,23 +48,47 @@ struct LostLeader {
     voters: u32,
 }
 
-async fn on_stream_end(core: Arc<Core>, from: u64) {
-    let Some(lost_leader) = lost_leader(&core, from).await else { return };
-    if !has_ended(&core, &lost_leader.address).await {
-        return;
-    }
-    tracing::debug!(server = lost_leader.name, "the leader's process has ended: starting an election");
+/// Checks the leader after each end of a stream, and starts elections if its process has ended.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut elections: Option<(Vote, AbortOnDropHandle<()>)> = None;
 
-    for pause in election_pauses(lost_leader.election_rank, lost_leader.voters, core.config.election_timeout) {
-        release_lease(&core, &lost_leader.vote, from).await;
-        let is_stopped = core.stop.run_until_cancelled(sleep(pause)).await.is_none();
-        if is_stopped || core.progress.space.is_full() {
+    loop {
+        core.append_stream_ended.notified().await;
+        let Some(leader) = followed_leader(&core).await else { continue };
+        if !has_ended(&core, &leader.address).await {
+            continue;
+        }
+
+        // A leader has several streams, and the last frames of each renew its lease.
+        let vote = leader.vote;
+        release_lease(&core, &vote, vote.leader_id.voted_for).await;
+
+        let have_begun = elections.as_ref().is_some_and(|(lost, task)| *lost == vote && !task.is_finished());
+        if !have_begun {
+            tracing::debug!(server = leader.name, "the leader's process has ended: starting an election");
+            elections = Some((vote, AbortOnDropHandle::new(weft_tasks::spawn(take_turns(Arc::clone(&core), leader)))));
+        }
+    }
+}
+
+/// Starts an election in each turn of this server, until a successor of the lost leader has committed an entry.
+///
+/// Until then, a rival that has passed its pre-vote can depose the winner. The rival lacks the winner's first entry, so
+/// the winner has to run again. If other followers have granted it a lease by then, it has to wait for that to expire.
+async fn take_turns(core: Arc<Core>, lost: FollowedLeader) {
+    let is_later = |term: u64| term > lost.vote.leader_id.term;
+
+    for pause in election_pauses(lost.election_rank, lost.voters, core.config.election_timeout) {
+        sleep(pause).await;
+
+        let is_replaced = core.progress.published().applied.is_some_and(|entry| is_later(entry.leader_id.term));
+        if is_replaced || core.stop.is_cancelled() || core.progress.space.is_full() {
             return;
         }
 
-        // The turns go on after a successor has won. A rival that has passed its pre-vote can still depose it, but cannot
-        // win without the successor's first entry.
-        if !has_successor(&core, &lost_leader.vote) && core.raft.trigger().elect(true).await.is_err() {
+        let vote = core.vote();
+        let has_winner = vote.committed && is_later(vote.leader_id.term);
+        if !has_winner && core.raft.trigger().elect(true).await.is_err() {
             return;
         }
     }
@@ -87,7 +97,7 @@ async fn on_stream_end(core: Arc<Core>, from: u64) {
 /// The pause before each election of the follower with this rank. The followers take turns in rounds.
 ///
 /// On slow disks an election outlasts its turn, and the next one interrupts it. So the turns double in each round, until
-/// they are as long as the usual election timeout, which applies from then on.
+/// they are as long as the usual election timeout. That timeout runs all the while, and alone after the last round.
 fn election_pauses(rank: u32, voters: u32, election_timeout: Duration) -> Vec<Duration> {
     let mut turn = ELECTION_STAGGER;
     let mut pauses = vec![turn * rank + turn / 8];
@@ -118,28 +128,22 @@ pub(crate) async fn release_lease(core: &Core, vote: &Vote, leader: u64) {
     drop(core.raft.handle_transfer_leader(TransferLeaderRequest::new(*vote, leader, None)).await);
 }
 
-/// Whether the lost leader has a successor. If the votes were split, there is none, and the candidates continue in
-/// turn.
-fn has_successor(core: &Core, vote: &Vote) -> bool {
-    let now = core.raft.metrics().borrow_watched().vote;
-    now.committed && now.leader_id.term > vote.leader_id.term
-}
-
-/// The leader with the id `leader`, if this server follows it and may succeed it.
+/// The leader that this server follows, if this server may succeed it.
 ///
 /// The question waits in openraft's queue behind the leader's last frames. The metrics may not show these yet, although
 /// they grant a lease.
-async fn lost_leader(core: &Core, leader: u64) -> Option<LostLeader> {
+async fn followed_leader(core: &Core) -> Option<FollowedLeader> {
     let state = core.raft.with_raft_state(|state| (*state.vote_ref(), Arc::clone(state.membership_state.effective())));
     let (vote, membership) = state.await.ok()?;
-    if !vote.committed || vote.leader_id.voted_for != leader {
+    if !vote.committed {
         return None;
     }
 
+    let leader = vote.leader_id.voted_for;
     let (election_rank, voters) = election_rank(&membership, core.id, leader)?;
     let server = membership.get_node(&leader)?;
     let address = core.peers.address(leader, &server.address);
-    Some(LostLeader { vote, address, name: server.name.clone(), election_rank, voters })
+    Some(FollowedLeader { vote, address, name: server.name.clone(), election_rank, voters })
 }
 
 fn election_rank(membership: &StoredMembership, id: u64, leader: u64) -> Option<(u32, u32)> {

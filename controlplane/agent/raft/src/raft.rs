@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::metrics::WaitError;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, Notify, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
@@ -31,6 +31,7 @@ use crate::heartbeat_switch;
 use crate::inbound::PeerHandler;
 use crate::last_contact::LastContact;
 use crate::leader_calls::{self, EncodedCall};
+use crate::leader_failover;
 use crate::liveness;
 use crate::log_limit;
 use crate::member::Server;
@@ -74,6 +75,7 @@ struct Running {
     _watch: AbortOnDropHandle<()>,
     _read_rounds: AbortOnDropHandle<()>,
     _heartbeat_switch: AbortOnDropHandle<()>,
+    _leader_failover: AbortOnDropHandle<()>,
     _liveness: AbortOnDropHandle<()>,
     _verifier: AbortOnDropHandle<()>,
     _disk: [AbortOnDropHandle<()>; 4],
@@ -135,6 +137,7 @@ impl Raft {
             store,
             hashes,
             last_contact: LastContact::new(),
+            append_stream_ended: Notify::new(),
             reports: Reports::default(),
             term_at_start,
             leading_since: parking_lot::Mutex::default(),
@@ -168,6 +171,7 @@ impl Raft {
             _watch: watch,
             _disk: disk_tasks,
             _heartbeat_switch: spawn_owned(heartbeat_switch::run(Arc::clone(&core))),
+            _leader_failover: spawn_owned(leader_failover::run(Arc::clone(&core))),
             _liveness: spawn_owned(liveness::run(Arc::clone(&core))),
             _read_rounds: spawn_owned(read_loop.run(Arc::clone(&core))),
             proposer: spawn_owned(proposer::run(Arc::clone(&core), proposals)),

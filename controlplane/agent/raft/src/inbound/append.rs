@@ -21,9 +21,9 @@ use crate::wire;
 type FrameQueue = Arc<Mutex<VecDeque<Instant>>>;
 
 /// Answers the leader's frames of log entries and heartbeats in order. The stream ends after the first rejection.
-pub(super) fn serve(core: Arc<Core>, from: u64, frames: FrameStream) -> BoxStream<'static, Bytes> {
+pub(super) fn serve(core: Arc<Core>, frames: FrameStream) -> BoxStream<'static, Bytes> {
     let unanswered = FrameQueue::default();
-    let requests = decode_requests(&core, from, frames, Arc::clone(&unanswered));
+    let requests = decode_requests(&core, frames, Arc::clone(&unanswered));
     let answers = core.raft.stream_append(requests);
 
     let encoded = answers.scan(unanswered, move |unanswered, answer| {
@@ -42,17 +42,16 @@ pub(super) fn serve(core: Arc<Core>, from: u64, frames: FrameStream) -> BoxStrea
     encoded.boxed()
 }
 
-/// Decodes the frames of the leader `from` into requests for openraft, and adds each frame to `unanswered`. The stream
+/// Decodes the frames of a leader into requests for openraft, and adds each frame to `unanswered`. The stream
 /// ends at the first broken or refused frame, or when this server's disk is full.
 fn decode_requests(
     core: &Arc<Core>,
-    from: u64,
     frames: FrameStream,
     unanswered: FrameQueue,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send + use<> {
     // The stream owns the watch. When dropped, the watch checks whether the leader's process has ended, so that an
     // election can start early.
-    let leader_watch = LeaderWatch::new(Arc::clone(core), from);
+    let leader_watch = LeaderWatch(Arc::clone(core));
     let core = Arc::clone(core);
 
     frames.scan(leader_watch, move |_leader_watch, frame| {
