@@ -67,23 +67,48 @@ pub(crate) fn expanded(view: &StateView<'_>, mut routing: Routing, is_http: bool
     replaced(routing, &replacements)
 }
 
-/// The backends of all resolvers that are instances of `service` in this datacenter.
-pub(crate) fn selections_of(view: &StateView<'_>, service: &ServiceName) -> Vec<Selection> {
-    let mut selections = Vec::new();
+/// The targets by which the backends of all resolvers send a share of their calls to the service of a local target.
+pub(crate) fn sharing_targets(view: &StateView<'_>, called: &Target) -> Vec<Target> {
+    let mut sharing = Vec::new();
+
     for resolver in view.documents::<ServiceResolver>() {
         for backends in resolver.ports.iter().map(|port| &port.backends).chain([&resolver.backends]) {
-            let has_standby = backends.iter().any(|backend| backend.standby);
-            let local = backends.iter().filter(|backend| !backend.standby && backend.service == service.as_str());
+            if !backends.iter().any(|backend| backend.service == called.service.as_str()) {
+                continue;
+            }
 
-            selections.extend(local.map(|backend| Selection {
-                pool: resolver.name.clone(),
-                backend: backend.clone(),
-                client: None,
-                has_standby,
-            }));
+            let members = active_targets(resolver, backends, called);
+            let is_healthy = |target: &&Target| endpoints::count(view, &called.datacenter, target).healthy > 0;
+            let healthy = Vec::from_iter(members.iter().filter(is_healthy).cloned());
+
+            // As in `Pool::balanced`, a backend without healthy instances has a share only if no other has any.
+            let with_share = if healthy.is_empty() { members } else { healthy };
+            sharing.extend(with_share.into_iter().filter(|target| target.service == called.service));
         }
     }
-    selections
+    sharing
+}
+
+/// The targets of the backends in a list that are no standbys, for a call that has ended at the target `called`.
+fn active_targets(resolver: &ServiceResolver, backends: &[Backend], called: &Target) -> Vec<Target> {
+    let has_standby = backends.iter().any(|backend| backend.standby);
+
+    let target = |backend: &Backend| {
+        // Only the routes of the service can choose a subset that the backend does not name.
+        let is_routed = !backend.start_at.is_empty() && backend.service == called.service.as_str();
+        let subset =
+            if is_routed && backend.service_subset.is_empty() { &called.subset } else { &backend.service_subset };
+        let selection = Selection { pool: resolver.name.clone(), backend: backend.clone(), client: None, has_standby };
+
+        Target {
+            service: backend.service.as_str().into(),
+            subset: subset.clone(),
+            port: backend.port_name.clone(),
+            selection: Some(Arc::new(selection)),
+            ..called.clone()
+        }
+    };
+    backends.iter().filter(|backend| !backend.standby).map(target).collect()
 }
 
 /// Gives the backends of a resolver its load balancer, instead of those of their services.

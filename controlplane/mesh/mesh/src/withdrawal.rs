@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use weft_model::discovery_chain::{Client, Selection, Target};
+use weft_model::discovery_chain::{Client, Target};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::replication::ImportedInstance;
 use weft_state::{Instance, StateView};
@@ -44,11 +44,11 @@ pub fn keeps_calls(view: &StateView<'_>, target: &Target, sidecar: &Instance) ->
         weight.is_some() && instance.node.value.name == *node && instance.service.value.id == sidecar.service.value.id
     };
 
-    backends::selections_of(view, &target.service).into_iter().any(|selection| {
+    backends::sharing_targets(view, target).into_iter().any(|mut backend| {
         // Only the callers on its own node reach the instance of a node-local backend.
-        let client = Some(Client { node: node.clone(), address: Arc::default() });
-        let port = selection.backend.port_name.clone();
-        let backend = Target { port, selection: Some(Arc::new(Selection { client, ..selection })), ..target.clone() };
+        if let Some(selection) = &mut backend.selection {
+            Arc::make_mut(selection).client = Some(Client { node: node.clone(), address: Arc::default() });
+        }
         instances_or_terminating(view, None, &backend).iter().any(is_called)
     })
 }

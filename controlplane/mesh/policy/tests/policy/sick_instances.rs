@@ -109,10 +109,13 @@ fn a_terminating_pod_is_listed_only_while_a_backend_calls_it() {
     let alone = after(&with_successor, [critical("ready-0", "api-0")]);
 
     let all = json!({"Service": "api"});
+    let canary = json!({"Service": "api", "Tags": ["canary"]});
     let standby = json!({"Service": "api", "Datacenter": "dc2", "Standby": true});
     let cases = [
         (&with_successor, json!([all]), false),
-        (&with_successor, json!([all, {"Service": "api", "Tags": ["canary"]}]), true),
+        (&with_successor, json!([canary]), true),
+        (&with_successor, json!([all, canary]), false),
+        (&alone, json!([all, {"Service": "web"}]), false),
         (&with_successor, json!([{"Service": "api", "IncludeUnhealthy": true}]), true),
         (&alone, json!([all]), true),
         (&alone, json!([all, standby]), false),
