@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use weft_mesh::call::CallView;
-use weft_mesh::endpoints::TERMINATING;
+use weft_mesh::withdrawal;
 use weft_model::catalog::{Service, ServiceKind, UDP_PORTS_META};
 use weft_model::config_entry::{Kind, PROXY_DEFAULTS_NAME};
 use weft_model::health::{Check, CheckStatus};
@@ -47,7 +47,7 @@ pub(super) fn read(calls: &CallView<'_>, evidence: &mut Evidence) {
     let mut sidecars = BTreeMap::new();
     let mut applications = Vec::new();
     for (node, service) in view.registrations() {
-        if service.meta.contains_key(TERMINATING) {
+        if withdrawal::is_marked(service) {
             evidence.terminating.insert((node.clone(), service.id.clone()));
         }
         match &service.proxy {
@@ -63,7 +63,7 @@ pub(super) fn read(calls: &CallView<'_>, evidence: &mut Evidence) {
     let mut instances = Vec::new();
     for (node, service) in applications {
         let sidecar = sidecars.get(&(node, &service.id)).copied();
-        if [Some(service), sidecar].into_iter().flatten().any(|part| part.meta.contains_key(TERMINATING)) {
+        if [Some(service), sidecar].into_iter().flatten().any(withdrawal::is_marked) {
             continue;
         }
 

@@ -59,11 +59,18 @@ pub(crate) struct Pod {
     /// `None` until the pod has an address, and after its containers have ended for good.
     pub(crate) place: Option<Place>,
     pub(crate) is_ready: bool,
-    /// Whether the pod is being deleted, and still passes its probes.
-    pub(crate) is_terminating: bool,
+    /// `None` unless the pod is being deleted.
+    pub(crate) termination: Option<Termination>,
     /// Whether the containers have ended for good.
     pub(crate) has_ended: bool,
     pub(crate) workload: Result<Workload, String>,
+}
+
+/// Whether a pod that is being deleted still passes its probes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Termination {
+    Serving,
+    NotServing,
 }
 
 /// Where a pod runs.
@@ -112,13 +119,15 @@ impl Pod {
     pub(crate) fn read(pod: &PodObject) -> Self {
         let has_ended = matches!(pod.status.phase, PodPhase::Succeeded | PodPhase::Failed);
         let is_ready = pod.status.condition("Ready", &ConditionStatus::True).is_some();
+        let termination = if is_ready { Termination::Serving } else { Termination::NotServing };
+
         Self {
             uid: pod.uid().to_owned(),
             labels: pod.labels().clone(),
             place: if has_ended { None } else { Place::read(pod) },
             // A pod that is being deleted gets no new calls, but its proxy needs its registration until the end.
             is_ready: is_ready && !pod.is_being_deleted(),
-            is_terminating: is_ready && pod.is_being_deleted(),
+            termination: pod.is_being_deleted().then_some(termination),
             has_ended,
             workload: Workload::read(pod),
         }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use weft_mesh::endpoints::{OUTBOUND_ONLY, TERMINATING};
 use weft_mesh::plan::ISOLATED;
+use weft_mesh::withdrawal::WITHDRAWN;
 use weft_model::catalog::{
     ConfigKey, EXCLUDED_PORTS_META, PERMISSIVE_META, REDIRECTED_PORTS_META, STABLE_PORTS_META, ServiceKind,
     UDP_PORTS_META,
@@ -15,7 +16,7 @@ use super::containers::listed;
 use super::ports::{Port, Ports};
 use super::selection::{Selection, ServiceIndex};
 use super::workload::{Gateway, WanAddress};
-use super::{NodeState, PUBLIC_PORT, Place, Pod, Workload, upstreams};
+use super::{NodeState, PUBLIC_PORT, Place, Pod, Termination, Workload, upstreams};
 use crate::catalog::{Instance, in_namespace_of};
 use crate::cluster::Cluster;
 use crate::kubernetes::api::{Service, ServiceType};
@@ -235,8 +236,10 @@ impl AdmittedPod<'_> {
         if self.mesh_namespace() != DEFAULT {
             meta[ISOLATED] = json!("true");
         }
-        if self.pod.is_terminating {
-            meta[TERMINATING] = json!("true");
+        match self.pod.termination {
+            Some(Termination::Serving) => meta[TERMINATING] = json!("true"),
+            Some(Termination::NotServing) => meta[WITHDRAWN] = json!("true"),
+            None => {}
         }
         // A pod gets no calls through the mesh if it has no port, or if its node proxy is still starting.
         if ports.default == 0 || self.is_joining() {

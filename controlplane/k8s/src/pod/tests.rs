@@ -70,6 +70,27 @@ fn pods_get_their_containers_and_instances() {
 }
 
 #[test]
+fn a_pod_that_is_being_deleted_is_marked_whether_or_not_it_still_serves() {
+    let cases = [(false, "False", [false, false]), (true, "True", [true, false]), (true, "False", [false, true])];
+
+    for (is_deleted, ready, wanted) in cases {
+        let mut pod = admit(annotated(&json!({})), &namespace("shop")).unwrap().pod.unwrap();
+        pod.spec["nodeName"] = json!("n1");
+        let conditions = json!([{"type": "Ready", "status": ready}]);
+        pod.status = json!({"hostIP": "10.0.0.1", "podIP": "10.1.0.1", "conditions": conditions});
+        if is_deleted {
+            pod.metadata.deletion_timestamp = serde_json::from_value(json!("2027-01-01T00:00:00Z")).unwrap();
+        }
+
+        let pod = Pod::read(&pod.to_typed());
+        let cluster = cluster_of(vec![namespace("shop")]);
+        let registration = register(&settings(), &cluster, [&ServiceIndex::default(); 2], &Key::new("shop", "a"), &pod);
+        let sidecar: Value = serde_json::from_str(&registration.unwrap().instances.last().unwrap().service).unwrap();
+        assert_eq!(["weft-terminating", "weft-withdrawn"].map(|key| sidecar["Meta"][key] == "true"), wanted);
+    }
+}
+
+#[test]
 fn a_bad_annotation_is_refused_with_its_name() {
     for (key, value) in [
         (keys::INJECT, "enabled"),

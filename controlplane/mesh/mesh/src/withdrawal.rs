@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use weft_model::catalog::Service;
 use weft_model::discovery_chain::{Client, Target};
 use weft_model::health::{Check, CheckStatus};
 use weft_model::replication::ImportedInstance;
@@ -12,8 +13,9 @@ use weft_state::{Instance, StateView};
 use crate::backends;
 use crate::endpoints::{TERMINATING, instances_or_terminating};
 
-/// The key in the metadata of a marked copy. Clusters of all versions must agree on it.
-const WITHDRAWN: &str = "weft-withdrawn";
+/// The key in the metadata of a marked copy, and of the sidecar of a terminating pod that no longer serves. Clusters of
+/// all versions must agree on it.
+pub const WITHDRAWN: &str = "weft-withdrawn";
 
 /// Whether an instance of this datacenter is in maintenance, is terminating, or only makes calls.
 #[must_use]
@@ -31,8 +33,13 @@ pub fn applies_here(view: &StateView<'_>, instance: &Instance) -> bool {
 #[must_use]
 pub fn applies(instance: &Instance) -> bool {
     let service = &instance.service.value;
-    let is_marked = [TERMINATING, WITHDRAWN].into_iter().any(|key| service.meta.contains_key(key));
-    is_marked || service.is_outbound_only() || critical_checks(instance).any(Check::is_maintenance)
+    is_marked(service) || service.is_outbound_only() || critical_checks(instance).any(Check::is_maintenance)
+}
+
+/// Whether a registration is that of a terminating pod, or a marked copy.
+#[must_use]
+pub fn is_marked(service: &Service) -> bool {
+    [TERMINATING, WITHDRAWN].into_iter().any(|key| service.meta.contains_key(key))
 }
 
 /// Whether a backend sends calls to a withdrawn sidecar of a local target all the same: because the backend has no other
