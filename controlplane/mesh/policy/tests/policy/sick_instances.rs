@@ -7,7 +7,7 @@ use serde_json::json;
 use weft_mesh::call::CallView;
 use weft_mesh::endpoints::TERMINATING;
 use weft_model::acl::{AccessLevel, Permission, permission};
-use weft_model::catalog::{Node, Service};
+use weft_model::catalog::{Node, Service, ServiceKind};
 use weft_model::datacenter::{FederationOp, OtherDatacenter};
 use weft_model::health::{Check, CheckStatus, Definition, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX};
 use weft_model::registration::Registration;
@@ -214,6 +214,28 @@ fn a_failed_check_in_another_datacenter_is_a_note_too() {
     let of_api = permission::service("api", AccessLevel::Read);
     assert!(excluded(&state, &|need| *need == of_api).is_empty());
     assert!(excluded(&state, &|need| *need != of_api).is_empty());
+}
+
+#[test]
+fn a_gateway_in_maintenance_on_the_way_to_a_peer_is_not_listed() {
+    let Command::Register(mut gateway) = sidecars([("gateway".to_owned(), "db".to_owned())]) else { panic!() };
+    gateway.services[0].service = Service {
+        kind: ServiceKind::MeshGateway,
+        id: "gateway".into(),
+        name: "gateway".into(),
+        port: 8443,
+        ..Service::default()
+    };
+    let with_gateway = after(&registered(), [Command::Register(gateway)]);
+
+    let mut lost = endpoint(Some(8443), Hanging, Ejected, 5);
+    lost.target.peer = "west".to_owned();
+    let reports = [report("web-2", lost)];
+
+    for (check, wanted) in [("ready".to_owned(), 1), (format!("{SERVICE_MAINTENANCE_PREFIX}gateway"), 0)] {
+        let state = after(&with_gateway, [critical(&check, "gateway")]);
+        assert_eq!(rows_in(&state, &reports, &|_| true).len(), wanted, "{check}");
+    }
 }
 
 #[test]

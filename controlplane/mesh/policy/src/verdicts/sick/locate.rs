@@ -50,6 +50,16 @@ impl<'a> Locator<'a> {
         self.found.entry((target.clone(), address, bridges.clone())).or_insert_with(locate).clone()
     }
 
+    /// Whether the mesh gateway at an address on the way to a peer was taken out of service on purpose. It may be one of
+    /// this datacenter or of the peer.
+    pub(super) fn is_withdrawn_gateway(&self, peer: &str, address: SocketAddr) -> bool {
+        let mut gateways = self.view.instances_of(ServiceKind::MeshGateway);
+        gateways.extend(self.view.imported(&Origin::Peer(peer.to_owned()), &Listing::MeshGateways));
+
+        let found = listening_at(&gateways, address, None);
+        !found.is_empty() && found.into_iter().all(withdrawal::applies)
+    }
+
     /// The instances of a target that get calls; `None` if its service has no instances at all.
     pub(super) fn all_instances(&self, called: &CalledTarget) -> Option<Vec<InstanceName>> {
         let origin = origin(called);

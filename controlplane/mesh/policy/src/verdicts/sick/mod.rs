@@ -255,7 +255,8 @@ fn row_key(
         return Some((target, paths::subject(&calls.router, ended, proxy, endpoint, &report.endpoints)?));
     }
     if !target.peer.is_empty() {
-        return Some((target, Subject::PeerEndpoint(address)));
+        let is_withdrawn = locator.is_withdrawn_gateway(&target.peer, address);
+        return (!is_withdrawn).then_some((target, Subject::PeerEndpoint(address)));
     }
     let instance = locator.instance_at(&endpoint.target, address, proxy)?;
     Some((target, Subject::OneOf(vec![instance])))
