@@ -9,12 +9,16 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from pathlib import Path
 
 import clone
 from results import Result, Results, clock
 from table import Lane, Stage
 
 LOG_TAIL_LINES = 60
+# How a test in shell reports the command that has failed, and how many lines up to there give the reason.
+FAILED_COMMAND = "failed in line "
+REASON_LINES = 12
 # How long the background processes of a finished stage may keep its output open.
 LINGER_SECONDS = 2
 
@@ -29,6 +33,18 @@ def end_leftovers(process: subprocess.Popen[bytes], is_read: threading.Event) ->
     process.wait()
     if not is_read.wait(LINGER_SECONDS):
         terminate(process)
+
+
+def print_failure(log: Path) -> None:
+    """Prints the end of a log. A test in shell ends with its machines' journals, so its failed command is repeated last."""
+    lines = log.read_text(errors="replace").splitlines()
+    print(f"\n== the end of {log}")
+    print("\n".join(lines[-LOG_TAIL_LINES:]))
+
+    failures = [number for number, line in enumerate(lines, 1) if line.startswith(FAILED_COMMAND)]
+    if failures:
+        print(f"\n== the last failed command, in line {failures[-1]}")
+        print("\n".join(lines[: failures[-1]][-REASON_LINES:]))
 
 
 class Runner:
@@ -128,9 +144,7 @@ class Runner:
         """Prints the end of the log of each failed stage, and then the table."""
         for result in rows:
             if not result.passed:
-                log = self.results.log(result.stage)
-                print(f"\n== the end of {log}")
-                print("\n".join(log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]))
+                print_failure(self.results.log(result.stage))
 
         print()
         head = clone.head()

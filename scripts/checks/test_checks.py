@@ -98,6 +98,11 @@ class Tiers(Case):
         self.assertEqual(self.checks("run ci", status=1), ["a", "b"])
         self.assertRegex(self.output, r"a\.log\nthe reason\n\na +FAILED .*\nb +passed")
 
+    def test_the_failed_command_of_a_shell_test_follows_its_journals(self) -> None:
+        self.table(stage("a", "echo the reason; echo failed in line 7; seq 100; false"))
+        self.checks("run ci", status=1)
+        self.assertRegex(self.output, r"\n100\n\n== .* line 2\nthe reason\nfailed in line 7\n\na +FAILED")
+
     def test_a_required_stage_ends_the_run(self) -> None:
         self.table(stage("build", "false", lane="first", more="required = true"), stage("b"))
         self.assertEqual(self.checks("run ci", status=1), ["build"])
