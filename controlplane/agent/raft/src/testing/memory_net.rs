@@ -6,6 +6,7 @@
 //! ```
 
 use std::collections::HashMap;
+use std::future::ready;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -40,6 +41,8 @@ pub enum LinkState {
 pub struct MemoryNet {
     links: watch::Sender<HashMap<(u64, u64), LinkState>>,
     servers: Mutex<HashMap<u64, Attached>>,
+    /// For each link, a channel with one receiver for each of its open streams.
+    streams: Mutex<HashMap<(u64, u64), watch::Sender<()>>>,
 }
 
 #[derive(Clone)]
@@ -57,7 +60,7 @@ struct MemoryTransport {
 impl MemoryNet {
     #[must_use]
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { links: watch::Sender::default(), servers: Mutex::default() })
+        Arc::new(Self { links: watch::Sender::default(), servers: Mutex::default(), streams: Mutex::default() })
     }
 
     /// The transport with which a server reaches the others.
@@ -104,6 +107,15 @@ impl MemoryNet {
     /// Opens all links.
     pub fn heal(&self) {
         self.links.send_modify(HashMap::clear);
+    }
+
+    /// Waits until the server `to` has dropped all streams that `from` has opened.
+    pub async fn streams_ended(&self, from: u64, to: u64) {
+        self.open_streams(from, to).closed().await;
+    }
+
+    fn open_streams(&self, from: u64, to: u64) -> watch::Sender<()> {
+        self.streams.lock().entry((from, to)).or_default().clone()
     }
 
     fn link(&self, from: u64, to: u64) -> LinkState {
@@ -157,7 +169,7 @@ impl MemoryNet {
         let broken = |broken: &mut bool, frame: Result<T, TransportError>| {
             let item = (!*broken).then_some(frame);
             *broken = item.as_ref().is_none_or(Result::is_err);
-            std::future::ready(item)
+            ready(item)
         };
         crossing.buffered(UNDER_WAY).scan(false, broken).boxed()
     }
@@ -223,6 +235,8 @@ impl Transport for MemoryTransport {
             let gone = server.gone.clone().cancelled_owned();
             let caller_gone = net.find(from)?.gone.cancelled_owned();
             let frames = Arc::clone(&net).deliver_frames(from, to, frames).take_until(gone).take_until(caller_gone);
+            let frames = frames.scan(net.open_streams(from, to).subscribe(), |_open, frame| ready(Some(frame)));
+
             let served = server.inbound.stream(caller, method, frames.boxed()).await;
             let served = served.map_err(|refusal| TransportError::Refused(refusal.0))?;
             let gone = server.gone.cancelled_owned();

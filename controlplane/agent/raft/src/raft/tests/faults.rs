@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::testing::{Cluster, LinkState, patient};
+use crate::testing::{Cluster, LinkState, PATIENCE, patient};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_continue_after_the_leader_is_killed() {
@@ -53,7 +53,7 @@ async fn a_follower_that_has_not_yet_read_the_first_entries_of_a_killed_leader_r
     cluster.kill(second);
 
     // The follower sees the end of the leader's streams first.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    tokio::time::timeout(PATIENCE, cluster.net.streams_ended(second, busy)).await.unwrap();
     drop(resume);
 
     let since = Instant::now();
