@@ -19,19 +19,19 @@ pub const WITHDRAWN: &str = "weft-withdrawn";
 
 /// Whether an instance of this datacenter is in maintenance, is terminating, or only makes calls.
 #[must_use]
-pub fn applies_here(view: &StateView<'_>, instance: &Instance) -> bool {
+pub fn applies_to_local(view: &StateView<'_>, instance: &Instance) -> bool {
     // The maintenance of an application reaches its sidecar only as a failed alias check, which not every sidecar has.
     let has_failed_check = critical_checks(instance).next().is_some();
     let is_application_maintained = || {
         let checks = view.instance_checks(&instance.node.value.name, instance.service.value.application_id());
         checks.iter().any(|check| check.value.is_maintenance())
     };
-    applies(instance) || (has_failed_check && is_application_maintained())
+    is_shown_by(instance) || (has_failed_check && is_application_maintained())
 }
 
-/// Whether the instance itself shows that, as the copy of another cluster's instance has to.
+/// Whether an instance's own registration and checks show a withdrawal. That is all there is of another cluster's instance.
 #[must_use]
-pub fn applies(instance: &Instance) -> bool {
+pub fn is_shown_by(instance: &Instance) -> bool {
     let service = &instance.service.value;
     is_marked(service) || service.is_outbound_only() || critical_checks(instance).any(Check::is_maintenance)
 }

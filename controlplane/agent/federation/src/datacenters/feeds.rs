@@ -266,7 +266,7 @@ impl Selection for MeshEndpoints {
             if *listing == Listing::MeshGateways && forwards_paths(view, &exported.service) {
                 offer_paths(&mut exported, &[]);
             }
-            if withdrawal::applies_here(view, instance) {
+            if withdrawal::applies_to_local(view, instance) {
                 withdrawal::mark(&mut exported);
             }
             exported

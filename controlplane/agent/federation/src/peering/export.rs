@@ -161,7 +161,7 @@ impl Selection for Exported {
             Listing::MeshGateways => {
                 let export = |found: &Instance| {
                     let mut exported = gateway(found);
-                    if withdrawal::applies(found) {
+                    if withdrawal::is_shown_by(found) {
                         withdrawal::mark(&mut exported);
                     }
                     if is_last_resort(view, found) { as_last_resort(exported) } else { exported }
@@ -235,13 +235,14 @@ impl Exported {
 /// The instances of an exported service. Each stands for its sidecar too, which the peer does not see.
 fn applications(view: &StateView<'_>, name: &ServiceName) -> Vec<ImportedInstance> {
     let sidecars = view.connect_instances(name);
-    let serving = BTreeSet::from_iter(sidecars.iter().filter(|sidecar| !withdrawal::applies(sidecar)).map(ring_key));
+    let serving =
+        BTreeSet::from_iter(sidecars.iter().filter(|sidecar| !withdrawal::is_shown_by(sidecar)).map(ring_key));
     let withdrawn = BTreeSet::from_iter(sidecars.iter().map(ring_key).filter(|key| !serving.contains(key)));
 
     let export = |found: &Instance| {
         let service = Service { proxy: None, sidecar_of: None, ..Service::clone(&found.service.value) };
         let mut exported = with_check(Arc::clone(&found.node.value), service, status(found));
-        if withdrawal::applies(found) || withdrawn.contains(&ring_key(found)) {
+        if withdrawal::is_shown_by(found) || withdrawn.contains(&ring_key(found)) {
             withdrawal::mark(&mut exported);
         }
         exported

@@ -78,7 +78,7 @@ fn imported_rows(view: &StateView<'_>, origin: &Origin, listing: &Listing) -> Ve
     let (mut critical, healthy): (Vec<_>, Vec<_>) =
         view.imported(origin, listing).into_iter().partition(|instance| critical_checks(instance).next().is_some());
     critical.retain(|instance| {
-        instance.service.value.kind != ServiceKind::TerminatingGateway && !withdrawal::applies(instance)
+        instance.service.value.kind != ServiceKind::TerminatingGateway && !withdrawal::is_shown_by(instance)
     });
 
     let mut rows = Vec::new();
@@ -109,7 +109,7 @@ fn with_critical_check(view: &StateView<'_>) -> BTreeSet<(NodeName, ServiceId)> 
 fn should_get_calls(view: &StateView<'_>, instance: &Instance) -> bool {
     let service = &instance.service.value;
     let is_in_mesh = service.kind == ServiceKind::ConnectProxy || service.native;
-    is_in_mesh && !withdrawal::applies_here(view, instance)
+    is_in_mesh && !withdrawal::applies_to_local(view, instance)
 }
 
 fn rows_of(view: &StateView<'_>, local: &Datacenter, service: &ServiceName, instances: &[Instance]) -> Vec<SickRow> {

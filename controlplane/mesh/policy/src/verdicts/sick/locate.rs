@@ -19,11 +19,13 @@ pub(super) struct Locator<'a> {
     local: &'a Datacenter,
     /// Many proxies report the same address.
     found: BTreeMap<(CalledTarget, SocketAddr, Option<Bridges>), Option<InstanceName>>,
+    /// The mesh gateways on the way to each peer.
+    gateways: BTreeMap<String, Vec<Instance>>,
 }
 
 impl<'a> Locator<'a> {
     pub(super) const fn new(view: &'a StateView<'a>, local: &'a Datacenter) -> Self {
-        Self { view, local, found: BTreeMap::new() }
+        Self { view, local, found: BTreeMap::new(), gateways: BTreeMap::new() }
     }
 
     /// The instance of a target, or the gateway on the way to it, that `caller` reaches at an address. `None` if it was
@@ -40,8 +42,8 @@ impl<'a> Locator<'a> {
 
         let keeps_calls = |instance: &Instance| withdrawal::keeps_calls(view, &chain_target(target, local), instance);
         let is_in_service = |instance: &&Instance| match origin(target) {
-            Some(_) => !withdrawal::applies(instance),
-            None => !withdrawal::applies_here(view, instance) || keeps_calls(instance),
+            Some(_) => !withdrawal::is_shown_by(instance),
+            None => !withdrawal::applies_to_local(view, instance) || keeps_calls(instance),
         };
         let locate = || {
             listening_at(&candidates(view, target), address, bridges.as_ref()).into_iter().find(is_in_service).map(name)
@@ -52,12 +54,12 @@ impl<'a> Locator<'a> {
 
     /// Whether the mesh gateway at an address on the way to a peer was taken out of service on purpose. It may be one of
     /// this datacenter or of the peer.
-    pub(super) fn is_withdrawn_gateway(&self, peer: &str, address: SocketAddr) -> bool {
-        let mut gateways = self.view.instances_of(ServiceKind::MeshGateway);
-        gateways.extend(self.view.imported(&Origin::Peer(peer.to_owned()), &Listing::MeshGateways));
+    pub(super) fn is_withdrawn_gateway(&mut self, peer: &str, address: SocketAddr) -> bool {
+        let list = || gateways_to(self.view, &Origin::Peer(peer.to_owned()));
+        let gateways = self.gateways.entry(peer.to_owned()).or_insert_with(list);
 
-        let found = listening_at(&gateways, address, None);
-        !found.is_empty() && found.into_iter().all(withdrawal::applies)
+        let found = listening_at(gateways, address, None);
+        !found.is_empty() && found.into_iter().all(withdrawal::is_shown_by)
     }
 
     /// The instances of a target that get calls; `None` if its service has no instances at all.
@@ -99,10 +101,16 @@ fn candidates(view: &StateView<'_>, target: &CalledTarget) -> Vec<Instance> {
         return [view.connect_instances(&target.service), view.instances(&target.service)].concat();
     };
 
-    let mut candidates = view.instances_of(ServiceKind::MeshGateway);
-    candidates.extend(view.imported(&origin, &Listing::MeshGateways));
+    let mut candidates = gateways_to(view, &origin);
     candidates.extend(view.imported(&origin, &Listing::Connect(target.service.clone())));
     candidates
+}
+
+/// The mesh gateways of this datacenter and of another cluster.
+fn gateways_to(view: &StateView<'_>, origin: &Origin) -> Vec<Instance> {
+    let mut gateways = view.instances_of(ServiceKind::MeshGateway);
+    gateways.extend(view.imported(origin, &Listing::MeshGateways));
+    gateways
 }
 
 /// Several registrations can have one address, as when a new instance replaces an old one.

@@ -47,7 +47,7 @@ pub(super) fn subject(
         let ended = ended.entry(endpoint.target.clone()).or_insert_with(list);
 
         let names =
-            Vec::from_iter(ended.get(&address)?.iter().filter(|part| !withdrawal::applies(part)).map(locate::name));
+            Vec::from_iter(ended.get(&address)?.iter().filter(|part| !withdrawal::is_shown_by(part)).map(locate::name));
         return (!names.is_empty()).then_some(Subject::OneOf(names));
     };
 
