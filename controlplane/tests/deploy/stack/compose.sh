@@ -35,6 +35,8 @@ start_neighbour() {
         app intrude api:8000 web:80 >/dev/null
 }
 neighbour() { docker "$1" exec neighbour app call "$2"; }
+# rules_of HOST CONTAINER
+rules_of() { on "$1" nsenter --target "$(docker "$1" inspect --format '{{.State.Pid}}' "$2")" --net nft list ruleset; }
 
 works() {
     local host caller
@@ -238,6 +240,29 @@ open_ports_on_demand() {
     done
     prints_no tcp-211 admin "curl -sf -H \"X-Consul-Token: \$(cat /etc/weft.d/management.token)\" localhost:8500/v1/catalog/service/db"
     holds "a port that opens on demand works immediately, and only for the allowed callers"
+}
+
+# A frozen agent delays the registration, which is due three seconds after the port has opened.
+keep_a_new_port_open() {
+    local host load
+    for host in "${hosts[@]}"; do
+        on "$host" systemctl kill --kill-whom=main --signal=STOP weft
+        docker "$host" exec -d shop_db_1 sh -c 'echo $$ >/log/pid; exec app serve db 40002'
+        until_ok prints '^db ' call "$host" worker db:40002
+        docker "$host" exec shop_worker_1 app repeat db:40002 &
+        load=$!
+
+        sleep 5
+        on "$host" systemctl kill --kill-whom=main --signal=CONT weft
+        until_ok prints 'dport 40002 .* dnat to :15102' rules_of "$host" shop_db_1
+        keeps_logging "$host" repeated ^db
+
+        touch "$work/$host/root/srv/log/enough"
+        wait $load
+        docker "$host" exec shop_db_1 kill "$(log "$host" pid)"
+    done
+    prints_only 'db [0-9.]+' logs repeated
+    say "none of $(logs repeated | wc -l) connections to a new port has failed during its registration"
 }
 
 as_process() { on "$1" setpriv --reuid nobody --clear-groups curl -sSf -m 5 "http://$2/cgi-bin/app"; }
@@ -577,6 +602,7 @@ steps=(
     replace_and_scale_containers
     call_new_addresses
     open_ports_on_demand
+    keep_a_new_port_open
     listen_on_udp
     rename_the_project
     add_a_second_project
@@ -595,7 +621,7 @@ steps=(
     restart_the_process
     leave_the_mesh
 )
-[ -z "${QUICK:-}" ] || steps=(start_stack move_into_the_mesh start_intruders restart_containers open_ports_on_demand leave_the_mesh)
+[ -z "${QUICK:-}" ] || steps=(start_stack move_into_the_mesh start_intruders restart_containers open_ports_on_demand keep_a_new_port_open leave_the_mesh)
 [ -z "${UPGRADE_FROM:-}" ] || steps=(start_stack move_into_the_mesh start_intruders add_a_process upgrade_under_calls restart_containers)
 
 binary=$1

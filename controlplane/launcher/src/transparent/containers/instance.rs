@@ -70,6 +70,8 @@ pub struct Instance {
     seen_ports: BTreeSet<u16>,
     /// Each port with its public listener, oldest first.
     pub(crate) ports: Vec<(u16, u16)>,
+    /// The new ports that stay with the listener for further ports, until the proxy has opened their own.
+    pending_ports: BTreeSet<u16>,
     pub is_proxy_listening: bool,
 }
 
@@ -154,11 +156,15 @@ impl Instance {
                 let is_free = |free: &u16| !distinct.contains(free) && self.ports.iter().all(|(_, used)| used != free);
                 let listener = listeners.find(is_free);
                 self.ports.extend(listener.map(|listener| (port, listener)));
+                self.pending_ports.insert(port);
             }
         }
 
-        self.is_proxy_listening =
-            of_proxy(TransparentProxy::PORT) && self.default_port().is_none_or(|(_, listener)| of_proxy(listener));
+        let lacks_listener = |port: u16| self.ports.iter().any(|&(own, listener)| own == port && !of_proxy(listener));
+        self.pending_ports.retain(|port| serves_further_ports && lacks_listener(*port));
+
+        let is_served = |(port, listener)| of_proxy(listener) || self.pending_ports.contains(&port);
+        self.is_proxy_listening = of_proxy(TransparentProxy::PORT) && self.default_port().is_none_or(is_served);
     }
 
     /// Whether a port is declared or known, or probably the main one.
@@ -200,7 +206,7 @@ impl Instance {
             service: self.service.clone(),
             outbound_port: Some(TransparentProxy::PORT),
             public_port: self.default_port().map_or(FIRST_LISTENER, |(_, listener)| listener),
-            ports: self.ports.iter().copied().collect(),
+            ports: self.ports.iter().copied().filter(|(port, _)| !self.pending_ports.contains(port)).collect(),
             further_listener: self.further_listener(),
             exposed_ports: self.direct_ports.clone(),
             is_on_loopback: true,

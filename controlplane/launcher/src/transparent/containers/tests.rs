@@ -218,6 +218,28 @@ fn a_port_that_opens_on_demand_is_registered_only_if_it_lasts() {
 }
 
 #[test]
+fn the_rules_lead_a_new_port_to_its_listener_only_once_that_is_open() {
+    let mut instance = held().containers.instances.remove(API).unwrap();
+    let mut ports_in_the_rules = |of_application: &[u16], of_proxy: &[u16]| {
+        let sockets = of_application.iter().map(|port| (port, 0)).chain(of_proxy.iter().map(|port| (port, PROXY_USER)));
+        let listening = sockets.map(|(port, user)| listener(&format!("0.0.0.0:{port}"), user)).collect();
+
+        instance.observe(&listening, &of_application.iter().copied().collect());
+        (Vec::from_iter(instance.sidecar(API).ports.into_keys()), instance.is_proxy_listening)
+    };
+
+    assert_eq!(ports_in_the_rules(&[80], &[]), (vec![80], false));
+    assert_eq!(ports_in_the_rules(&[21, 80], &[15001, 15180, 15999]), (vec![80], true));
+    assert_eq!(ports_in_the_rules(&[21, 80], &[15001, 15180, 15999]), (vec![80], true));
+    assert_eq!(ports_in_the_rules(&[21, 80], &[15001, 15121, 15180, 15999]), (vec![21, 80], true));
+
+    // A port may have stricter rules than the further ports, so it never returns to their listener.
+    assert_eq!(ports_in_the_rules(&[21, 80], &[15001, 15999]), (vec![21, 80], false));
+    // The sidecar of an HTTP service has no such listener.
+    assert_eq!(ports_in_the_rules(&[21, 80, 90], &[15001, 15121, 15180]), (vec![21, 80, 90], true));
+}
+
+#[test]
 fn a_container_without_a_network_needs_a_sidecar_once_it_is_connected() {
     for (networks, expected) in [
         (json!({"none": {"IPAddress": ""}}), Some(Unsupported::NoNetwork)),

@@ -1,6 +1,7 @@
 #!/bin/sh
 # The programs of the stack, for BusyBox. A server answers with its name and its caller's address, and records intruders.
-# usage: app serve NAME PORT | call ADDRESS [QUERY] | passive HOST PORT NEW_PORT | work PEER | intrude ADDRESS...
+# usage: app serve NAME PORT | call ADDRESS [QUERY] | passive HOST PORT NEW_PORT | repeat ADDRESS
+#            | work PEER | intrude ADDRESS...
 call() { timeout 10 wget -qO- "http://$1/cgi-bin/app?${2:-}"; }
 
 case ${1:-} in
@@ -8,6 +9,7 @@ case ${1:-} in
     call) call "$2" "${3:-}" ;;
     # As in passive FTP, the server opens a port for one transfer.
     passive) call "$2:$3" "$4" >/dev/null && call "$2:$4" ;;
+    repeat) until [ -e /log/enough ]; do call "$2" || echo "failed: $2"; done >>/log/repeated 2>&1 ;;
     work)
         call db:5000 >/log/first 2>&1
         until [ -e /log/moved ]; do
