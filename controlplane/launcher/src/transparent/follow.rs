@@ -2,6 +2,7 @@
 //! has observed. A fault is also written into the sidecar's metadata, where lint and released programs read it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use super::machine::UdpPorts;
 use super::published::Published;
 use super::registered::{Registered, Sidecar};
 use super::self_registration::Selection;
+use super::withheld::Phase;
 use crate::agent_changes::{AgentChanges, PAUSE_MIN};
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -61,7 +63,7 @@ impl Follower {
     /// Starts the tasks. `saved` is what the previous process knew.
     ///
     /// They wait for the first [`Self::report`], because until then no rule keeps another user from posing as the agent.
-    pub(super) fn start(client: Client, saved: Registered, changed: Arc<Notify>) -> Self {
+    pub(super) fn start(client: Client, state_dir: PathBuf, saved: Registered, changed: Arc<Notify>) -> Self {
         let (registered_sender, registered) = Published::new(None, Arc::clone(&changed));
         let (denied_sender, outside_denied) = Published::new(None, Arc::clone(&changed));
         let (settings_sender, cluster_settings) = Published::new(None, changed);
@@ -71,7 +73,7 @@ impl Follower {
         weft_tasks::spawn_in(&mut tasks, follow_egress(client.clone(), reports.clone(), denied_sender));
         weft_tasks::spawn_in(&mut tasks, follow_settings(client.clone(), reports.clone(), settings_sender));
         weft_tasks::spawn_in(&mut tasks, send_observations(client.clone(), reports.clone(), registered.clone()));
-        weft_tasks::spawn_in(&mut tasks, follow_sidecars(client, saved, reports, registered_sender));
+        weft_tasks::spawn_in(&mut tasks, follow_sidecars(client, state_dir, saved, reports, registered_sender));
         Self { registered, outside_denied, cluster_settings, report, _tasks: tasks }
     }
 
@@ -105,6 +107,7 @@ impl Follower {
 /// logged unless the previous round had the same one.
 async fn follow_sidecars(
     client: Client,
+    state_dir: PathBuf,
     saved: Registered,
     mut reports: watch::Receiver<Report>,
     published: Published<Option<Registered>>,
@@ -117,7 +120,8 @@ async fn follow_sidecars(
     loop {
         let previous = published.get().unwrap_or_else(|| saved.clone());
         let report = reports.borrow().clone();
-        let error = match timeout(POLL_TIMEOUT, sync_sidecars(&client, &previous, &report, &published)).await {
+        let syncing = sync_sidecars(&client, &state_dir, &previous, &report, &published);
+        let error = match timeout(POLL_TIMEOUT, syncing).await {
             Ok(Ok(())) => None,
             Ok(Err(failure)) => first_line(&failure),
             Err(_) => Some("the agent does not answer".to_owned()),
@@ -147,6 +151,7 @@ async fn follow_sidecars(
 /// before while the cluster waits for a snapshot restore, this fails and publishes nothing.
 async fn sync_sidecars(
     client: &Client,
+    state_dir: &Path,
     previous: &Registered,
     report: &Report,
     published: &Published<Option<Registered>>,
@@ -168,9 +173,12 @@ async fn sync_sidecars(
     }
     published.set(Some(registered.clone()));
 
+    // `enable` may have begun since the report, and the sidecars that it has just added have no owner yet.
+    let selection = report.self_registering.as_ref().filter(|_| !Phase::Moving.is_active(state_dir));
+
     // Try every sidecar, and return the first error.
     let mut result = Ok(());
-    if let Some(selection) = &report.self_registering {
+    if let Some(selection) = selection {
         result = registered.add_sidecars(&client, selection).await;
     }
     for sidecar in outdated {

@@ -293,6 +293,18 @@ restart_the_process() {
     holds "a program that registers itself stays protected through a restart"
 }
 
+# The unit learns of the new sidecars before it learns of the move: enable_beside_a_slow_unit HOST FLAG...
+enable_beside_a_slow_unit() {
+    local enabling
+    on "$1" systemctl kill --kill-whom=main --signal=STOP weft-transparent
+    on "$1" weft transparent enable "${@:2}" >/dev/null &
+    enabling=$!
+
+    sleep 0.8
+    on "$1" systemctl kill --kill-whom=main --signal=CONT weft-transparent
+    wait $enabling
+}
+
 add_a_process() {
     local host
     admin 'weft intention create worker proxy; weft intention create proxy db' >/dev/null
@@ -302,10 +314,11 @@ add_a_process() {
             -E PATH=/bin /bin/app serve proxy 7100
         if [ -n "${UPGRADE_FROM:-}" ]; then
             service proxy 7100 | on "$host" sh -c 'cat >/etc/weft.d/proxy.hcl'
+            until_ok on "$host" weft transparent enable --owner proxy=nobody
         else
             until_ok registers_itself "$host" proxy-1
+            enable_beside_a_slow_unit "$host" --owner proxy=nobody
         fi
-        until_ok on "$host" weft transparent enable --owner proxy=nobody
         until_ok prints '^proxy ' call "$host" worker "10.80.0.${number[$host]}:7100"
     done
 }

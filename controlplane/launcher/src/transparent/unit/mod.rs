@@ -103,7 +103,6 @@ impl Unit {
 
         let changed = Arc::new(Notify::new());
         Ok(Self {
-            options,
             _lock: lock,
             proxies: proxies::Proxies::new(&desired.read()),
             desired,
@@ -114,10 +113,16 @@ impl Unit {
             dns_cache,
             dns_cache_saved_at: Instant::now(),
             save_error: None,
-            follower: Follower::start(client.clone(), machine.state().registered.clone(), Arc::clone(&changed)),
+            follower: Follower::start(
+                client.clone(),
+                options.state_dir.clone(),
+                machine.state().registered.clone(),
+                Arc::clone(&changed),
+            ),
             registrar: Registrar::start(client.clone(), Arc::clone(&changed)),
             udp: UdpFollower::start(client.clone(), Arc::clone(&changed)),
             older_connections: older_connections::Reporter::start(client.clone()),
+            options,
             closed_ports: ClosedPorts::start(client, Arc::clone(&changed)),
             monitor: Monitor::start(),
             owner_probes: OwnerProbes::default(),
