@@ -174,11 +174,11 @@ async fn sync_sidecars(
     published.set(Some(registered.clone()));
 
     // `enable` may have begun since the report, and the sidecars that it has just added have no owner yet.
-    let selection = report.self_registering.as_ref().filter(|_| !Phase::Moving.is_active(state_dir));
+    let is_moving = Phase::Moving.is_active(state_dir);
 
     // Try every sidecar, and return the first error.
     let mut result = Ok(());
-    if let Some(selection) = selection {
+    if !is_moving && let Some(selection) = &report.self_registering {
         result = registered.add_sidecars(&client, selection).await;
     }
     for sidecar in outdated {
