@@ -55,7 +55,7 @@ async fn a_follower_that_has_not_yet_read_the_first_entries_of_a_killed_leader_r
     // The follower sees the end of the leader's streams first.
     tokio::time::timeout(PATIENCE, cluster.net.streams_ended(second, busy)).await.unwrap();
 
-    // Its disk stays slow for longer than its check of the first leader takes, whose streams have ended too.
+    // Its disk stays slow for a while. If it resumed at once, it would catch up before it judges the leader.
     tokio::time::sleep(Duration::from_millis(100)).await;
     drop(resume);
 
