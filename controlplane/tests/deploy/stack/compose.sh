@@ -35,8 +35,12 @@ start_neighbour() {
         app intrude api:8000 web:80 >/dev/null
 }
 neighbour() { docker "$1" exec neighbour app call "$2"; }
-# rules_of HOST CONTAINER
-rules_of() { on "$1" nsenter --target "$(docker "$1" inspect --format '{{.State.Pid}}' "$2")" --net nft list ruleset; }
+# pid_of HOST CONTAINER
+pid_of() { docker "$1" inspect --format '{{.State.Pid}}' "$2"; }
+# Runs a program of the host in the network namespace of a container: in_network HOST CONTAINER COMMAND...
+in_network() { on "$1" nsenter --target "$(pid_of "$1" "$2")" --net "${@:3}"; }
+# Starts such a program as a unit of systemd: start_in_network HOST CONTAINER UNIT COMMAND...
+start_in_network() { on "$1" systemd-run --quiet --unit="$3" nsenter --target "$(pid_of "$1" "$2")" --net "${@:4}"; }
 
 works() {
     local host caller
@@ -254,7 +258,7 @@ keep_a_new_port_open() {
 
         sleep 5
         on "$host" systemctl kill --kill-whom=main --signal=CONT weft
-        until_ok prints 'dport 40002 .* dnat to :15102' rules_of "$host" shop_db_1
+        until_ok prints 'dport 40002 .* dnat to :15102' in_network "$host" shop_db_1 nft list ruleset
         keeps_logging "$host" repeated ^db
 
         touch "$work/$host/root/srv/log/enough"
@@ -263,6 +267,24 @@ keep_a_new_port_open() {
     done
     prints_only 'db [0-9.]+' logs repeated
     say "none of $(logs repeated | wc -l) connections to a new port has failed during its registration"
+}
+
+# Another program in the container has taken the port that the proxy needs for a new port's listener.
+occupy_a_listener() {
+    start_in_network app-1 shop_db_1 occupant python3 -m http.server --bind 127.0.0.1 15103
+    until_ok in_network app-1 shop_db_1 curl -sS -m 5 http://127.0.0.1:15103
+    docker app-1 exec -d shop_db_1 sh -c 'echo $$ >/log/pid; exec app serve db 40003'
+
+    until_ok fails_with 'shop_db_1: its proxy does not listen on port 15103' on app-1 weft transparent status
+    prints '^db ' call app-1 worker db:40003
+
+    on app-1 systemctl stop occupant
+    until_ok prints 'dport 40003 .* dnat to :15103' in_network app-1 shop_db_1 nft list ruleset
+    until_ok on app-1 weft transparent status
+    prints '^db ' call app-1 worker db:40003
+
+    docker app-1 exec shop_db_1 kill "$(log app-1 pid)"
+    say "a new port works while its listener is occupied, and the status reports that until the proxy has opened it"
 }
 
 as_process() { on "$1" setpriv --reuid nobody --clear-groups curl -sSf -m 5 "http://$2/cgi-bin/app"; }
@@ -433,10 +455,9 @@ arrives() {
 }
 
 listen_on_udp() {
-    local pid address
-    pid=$(docker app-1 inspect --format '{{.State.Pid}}' shop_db_1)
+    local address
     address=$(docker app-1 inspect --format '{{.NetworkSettings.Networks.shop_default.IPAddress}}' shop_db_1)
-    on app-1 systemd-run --quiet --unit=udp nsenter --target "$pid" --net python3 /srv/datagrams.py /srv/log/senders
+    start_in_network app-1 shop_db_1 udp python3 /srv/datagrams.py /srv/log/senders
 
     until_ok prints 'UDP 7000 of shop_db_1 .by address, neither encrypted' admin 'weft verify'
     until_ok arrives "$address" shop_worker_1
@@ -496,10 +517,8 @@ use_unsupported_networks() {
 
 # As in the images of VPN clients, the container's own firewall drops the sidecar's connections to it.
 move_a_container_with_a_firewall() {
-    local pid
     docker app-1 run -d --name vpn --stop-signal KILL -p 9300:80 shop app serve vpn 80 >/dev/null
-    pid=$(docker app-1 inspect --format '{{.State.Pid}}' vpn)
-    on app-1 nsenter --target "$pid" --net sh -ec 'iptables -A OUTPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT
+    in_network app-1 vpn sh -ec 'iptables -A OUTPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT
         iptables -A OUTPUT -d 127.0.0.1 -j ACCEPT; iptables -A OUTPUT -d 172.17.0.0/16 -j ACCEPT; iptables -P OUTPUT DROP'
     until_ok prints '^vpn' stranger app-1:9300
 
@@ -616,6 +635,7 @@ steps=(
     call_new_addresses
     open_ports_on_demand
     keep_a_new_port_open
+    occupy_a_listener
     listen_on_udp
     rename_the_project
     add_a_second_project

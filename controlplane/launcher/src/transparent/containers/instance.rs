@@ -167,6 +167,11 @@ impl Instance {
         self.is_proxy_listening = of_proxy(TransparentProxy::PORT) && self.default_port().is_none_or(is_served);
     }
 
+    /// The new ports whose own listeners the proxy has not opened yet, each with that listener.
+    pub(crate) fn pending_listeners(&self) -> impl Iterator<Item = (u16, u16)> {
+        self.ports.iter().copied().filter(|(port, _)| self.pending_ports.contains(port))
+    }
+
     /// Whether a port is declared or known, or probably the main one.
     fn expects(&self, port: u16) -> bool {
         let is_first = self.seen_ports.is_empty() && port < FIRST_EPHEMERAL;

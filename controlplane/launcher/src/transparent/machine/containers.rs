@@ -7,7 +7,7 @@ use std::time::Duration;
 use weft_model::catalog::Meta;
 use weft_model::registration::transparent::{CLOSED_PORTS_META, RULES_META};
 
-use super::{Effect, Machine, RulesSeen};
+use super::{Effect, Machine, READY_MAX, RulesSeen};
 use crate::transparent::containers::{self, Inventory, Orders, PORTS_MAX, Wanted};
 use crate::transparent::rules::gate;
 use crate::transparent::workload::{Event, Phase, Workloads};
@@ -48,6 +48,7 @@ impl Machine {
 
         self.add_container_sidecars();
         self.note_registrations();
+        self.note_missing_listeners();
         self.follow_new_addresses();
         self.follow_local_addresses();
     }
@@ -157,6 +158,24 @@ impl Machine {
             if let Some((port, _)) = instance.ports.iter().find(|(port, _)| agent_ports.contains(port)) {
                 problems
                     .insert(format!("{name}: its proxy needs port {port} for the agent; give the agent another one"));
+            }
+        }
+    }
+
+    /// Notes the new ports that have waited too long for their own listeners. Their calls work, so nothing else shows this.
+    fn note_missing_listeners(&mut self) {
+        let Inventory { instances, problems, .. } = &mut self.state.containers;
+
+        for (id, instance) in instances {
+            for (port, listener) in instance.pending_listeners() {
+                let Some(&since) = self.listening_since.get(&(id.clone(), port)) else { continue };
+
+                if self.clock.has_passed(since + LASTING_TIME + READY_MAX) {
+                    problems.insert(format!(
+                        "{}: its proxy does not listen on port {listener}, so the rules for port {port} alone do not apply",
+                        instance.name
+                    ));
+                }
             }
         }
     }
